@@ -65,7 +65,7 @@ func (h *Handler) exportBackup(w http.ResponseWriter, r *http.Request) error {
 	if err != nil {
 		return err
 	}
-	chunk.OmitsOwnStore = slices.ContainsFunc(t.Nodes, func(n *topology.Node) bool { return n.HasOwnStore })
+	chunk.OmitsOwnStore = slices.ContainsFunc(t.Nodes, func(n *topology.Node) bool { return n.HasOwnStore() })
 	chunk.Revision, _ = fsm.FirstUnusedRevision(t)
 	body, err := encodeChunk(chunk)
 	if err != nil {

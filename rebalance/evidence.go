@@ -105,7 +105,7 @@ func (f findings) addMissedWrites(t *topology.Topology) {
 		n := t.Node(id)
 		isKnownBad := n.IsUnfit() && !n.IsIsolated() // That one may receive well.
 		servesOthers := len(all[id]) > 1 && !n.Impaired()
-		isUnconfirmed := len(accusers) == 1 && n.HasOwnStore && (servesOthers || !isKnownBad)
+		isUnconfirmed := len(accusers) == 1 && n.HasOwnStore() && (servesOthers || !isKnownBad)
 		// If the trouble has followed the roles, a second suspect would only send them back. That is not the case
 		// while another primary of the first suspect is fit to take them.
 		isFitWitness := func(primary string) bool {

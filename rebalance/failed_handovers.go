@@ -24,7 +24,7 @@ const (
 
 // handoverTimeout returns how long a move may stay in StageRevoke.
 func handoverTimeout(primary *topology.Node) time.Duration {
-	if primary.HasOwnStore {
+	if primary.HasOwnStore() {
 		return primary.RoleChangeTimeout + ackAllowance
 	}
 	return revokeTimeout

@@ -63,7 +63,7 @@ func TestForwardOnly_DoesNotKeepLeavingWorkersWaiting(t *testing.T) {
 func TestForwardOnly_KeepsAStoreFromStatelessNodes(t *testing.T) {
 	t.Parallel()
 	sim := newSimCluster(t, 4, 1, 1)
-	sim.restartAs(0, func(n *topology.Node) { n.HasOwnStore = true })
+	sim.restartAs(0, func(n *topology.Node) { n.Hooks = topology.HookTransition })
 	sim.converge()
 	sim.join(1)
 	sim.setStorage(topology.StorageNone, 1)

@@ -12,7 +12,7 @@ import (
 // newOwnStoreCluster returns a balanced cluster whose programs have their own stores, with three replicas.
 func newOwnStoreCluster(t *testing.T, partitions, nodes int) *simCluster {
 	sim := newSimCluster(t, partitions, 3, 0)
-	sim.customize = func(_ int, n *topology.Node) { n.HasOwnStore = true }
+	sim.customize = func(_ int, n *topology.Node) { n.Hooks = topology.HookTransition }
 	for i := range nodes {
 		sim.join(i)
 	}

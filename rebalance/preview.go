@@ -92,7 +92,7 @@ func (d *dryRun) applyScenario(s topology.Scenario) error {
 		// A dry run assumes that a new node runs the same program as the other owners.
 		if i := slices.IndexFunc(d.topo.Nodes, (*topology.Node).Eligible); i >= 0 {
 			peer := d.topo.Nodes[i]
-			n.Workloads, n.Storage, n.HasOwnStore = peer.Workloads, peer.Storage, peer.HasOwnStore
+			n.Workloads, n.Storage, n.Hooks = peer.Workloads, peer.Storage, peer.Hooks
 		}
 		if err := n.Validate(); err != nil {
 			return fmt.Errorf("add: %w", err)

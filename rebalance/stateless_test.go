@@ -204,7 +204,7 @@ func TestStateless_RestartCannotKeepTheReplicasOfAStore(t *testing.T) {
 
 func TestStateless_OnlyAStoreTakesOverFromAStore(t *testing.T) {
 	t.Parallel()
-	store, none := topology.Node{HasOwnStore: true}, topology.Node{Storage: topology.StorageNone}
+	store, none := topology.Node{Hooks: topology.HookTransition}, topology.Node{Storage: topology.StorageNone}
 	onlyRoutes := topology.Node{Workloads: []topology.Workload{rooms}}
 	for name, test := range map[string]struct {
 		stopping, successor topology.Node

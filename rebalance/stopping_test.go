@@ -19,7 +19,12 @@ func (sim *simCluster) setStorage(storage topology.Storage, nodes ...int) {
 
 // withStorage returns a change that gives a record a kind of storage, and a store unless that is StorageNone.
 func withStorage(storage topology.Storage) func(*topology.Node) {
-	return func(n *topology.Node) { n.Storage, n.HasOwnStore = storage, storage != topology.StorageNone }
+	return func(n *topology.Node) {
+		n.Storage, n.Hooks = storage, topology.HookTransition
+		if storage == topology.StorageNone {
+			n.Hooks = 0
+		}
+	}
 }
 
 func (sim *simCluster) announceStop(nodes ...int) {

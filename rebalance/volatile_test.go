@@ -105,7 +105,7 @@ func TestVolatile_EmptyReplicaWaitsForASilentOneWithOlderData(t *testing.T) {
 	sim.setGossipState(1, fsm.MemberDead, fsm.EvidenceSilence)
 	restarted := *sim.topo.Node(nodeID(0))
 	restarted.Incarnation++
-	restarted.HasOwnStore = true
+	restarted.Hooks = topology.HookTransition
 	sim.apply(fsm.RegisterNode{Node: restarted})
 	for _, want := range []string{"", "", restarted.ID} {
 		sim.converge()

@@ -16,7 +16,7 @@ var errNoOwnStore = fmt.Errorf("%w: the program has no store whose data it could
 // ReportDataLoss begins a new generation of the application's store. The node serves nothing until it has registered
 // with that generation, and fsm.RegisterNode then takes its replicas out of the in-sync sets.
 func (n *Node) ReportDataLoss(ctx context.Context) error {
-	if n.config.Storage == topology.StorageNone || !n.Stores.hasOwnStore.Load() {
+	if n.config.Storage == topology.StorageNone || n.Stores.declaredHooks() == 0 {
 		return errNoOwnStore
 	}
 	generation, err := n.beginStoreGeneration()

@@ -18,20 +18,20 @@ import (
 func (n *Node) OnPartitionChange(f hooks.ChangeFunc) {
 	n.splitter.countDataHook()
 	n.hooks.OnPartitionChange(f)
-	n.declareDataHook()
+	n.declareDataHook(topology.HookPartitionChange)
 }
 
 // OnTransition adds a hook that is called when this node's role in a partition changes.
 func (n *Node) OnTransition(f hooks.TransitionFunc) {
 	n.splitter.countDataHook()
 	n.Ownership.AddTransitionHook(n.hooks, f)
-	n.declareDataHook()
+	n.declareDataHook(topology.HookTransition)
 }
 
 // declareDataHook records that the program has a hook for its data. Registering a hook cannot return an error, so a
 // running node with StorageNone terminates with the error that Start would have returned.
-func (n *Node) declareDataHook() {
-	n.Stores.hasOwnStore.Store(true)
+func (n *Node) declareDataHook(kind topology.HookSet) {
+	n.Stores.hooks.Or(uint32(kind))
 	if n.config.Storage == topology.StorageNone && errors.Is(n.lifecycle.checkNotStarted(), ErrStarted) {
 		n.terminate(errStoreWithoutStorage)
 		return
@@ -46,7 +46,7 @@ func (n *Node) Events() *hooks.Lifecycle { return n.events }
 // The cluster compares positions to choose the most recent replica as the primary.
 func (n *Node) OnPosition(f func(partition int) (epoch, sequence uint64)) {
 	n.positions.callback.Store(&f)
-	n.declareDataHook()
+	n.declareDataHook(topology.HookPosition)
 	if n.member.Load() != nil && n.Stores.attachedTables() != nil {
 		n.logger.Error("OnPosition has no effect", "error", errPositionWithTables)
 	}

@@ -30,19 +30,19 @@ import (
 // Node.startMember creates it once. It has no reference to its Node.
 type member struct {
 	// The Node provides these fields.
-	config      *config.Config
-	logger      *slog.Logger
-	identity    *raftstore.Identity
-	ports       *listen.Ports
-	joiner      *join.Joiner
-	ownership   *ownership.Manager
-	failovers   *failover.Recorder
-	splitter    *splitter
-	workloads   *workloads
-	stop        *stopClock
-	hasOwnStore *atomic.Bool
-	positions   *positionSource
-	tables      tablehost.Replicas // nil if the program declares no tables
+	config        *config.Config
+	logger        *slog.Logger
+	identity      *raftstore.Identity
+	ports         *listen.Ports
+	joiner        *join.Joiner
+	ownership     *ownership.Manager
+	failovers     *failover.Recorder
+	splitter      *splitter
+	workloads     *workloads
+	stop          *stopClock
+	declaredHooks func() topology.HookSet
+	positions     *positionSource
+	tables        tablehost.Replicas // nil if the program declares no tables
 	// tableService is nil if tables is.
 	tableService tablehost.Service
 	// declarations are the tables that this node registers.

@@ -90,7 +90,7 @@ func (m *member) maintainMembership(ctx context.Context) error {
 // isRecordCurrent reports whether t lists this process as active, with everything that it has declared.
 func (m *member) isRecordCurrent(t *topology.Topology) bool {
 	record := t.Node(m.record.ID)
-	return m.isRegistered(t) && m.workloads.areListedIn(record) && record.HasOwnStore == m.hasOwnStore.Load() &&
+	return m.isRegistered(t) && m.workloads.areListedIn(record) && record.Hooks == m.declaredHooks() &&
 		record.StoreGeneration >= m.ownership.StoreGeneration()
 }
 
@@ -160,7 +160,7 @@ func (r *registration) submit(ctx context.Context) error {
 	record.Workloads = m.workloads.list()
 	record.ReportsPositions = m.positions.isSet()
 	record.StoreGeneration = m.ownership.StoreGeneration()
-	record.HasOwnStore = m.hasOwnStore.Load()
+	record.Hooks = m.declaredHooks()
 	result, err := m.proposeWithin(ctx, r.registrar.Timeout(), fsm.RegisterNode{
 		Node: record, Leaving: r.leaveRequested, Bootstraps: m.joiner.MayBootstrap(), Tables: m.declarations,
 	})

@@ -41,7 +41,7 @@ type Stores struct {
 	member    *memberSlot
 	positions *positionSource
 
-	hasOwnStore atomic.Bool // the value of topology.Node.HasOwnStore
+	hooks atomic.Uint32 // see declaredHooks
 
 	mu         sync.Mutex
 	stores     []localStore
@@ -55,6 +55,9 @@ type Stores struct {
 	declarations  []fsm.TableDeclaration // nil without tables
 	rebuild       *tableRebuild          // nil unless the table store is damaged
 }
+
+// declaredHooks returns the value of topology.Node.Hooks.
+func (s *Stores) declaredHooks() topology.HookSet { return topology.HookSet(s.hooks.Load()) }
 
 // register adds a store that Start opens. It fails if the name is taken, or if the node has started or stopped.
 func (s *Stores) register(store localStore) error {
@@ -119,7 +122,7 @@ var errStoreWithoutStorage = fmt.Errorf("%w: Options.Storage is StorageNone, but
 
 // open opens and starts the registered stores. The caller must have locked DataDir.
 func (s *Stores) open(startTask func(name string, f func(context.Context) error)) error {
-	if s.config.Storage == topology.StorageNone && (s.hasOwnStore.Load() || s.attachedTables() != nil) {
+	if s.config.Storage == topology.StorageNone && (s.declaredHooks() != 0 || s.attachedTables() != nil) {
 		return errStoreWithoutStorage
 	}
 	if s.attachedTables() != nil && s.positions.callback.Load() != nil {

@@ -161,7 +161,6 @@ func (n *Node) newMember(j *join.Joiner, port *peer.Port) *member {
 		splitter:     &n.splitter,
 		workloads:    &n.workloads,
 		stop:         &n.stop.clock,
-		hasOwnStore:  &n.Stores.hasOwnStore,
 		positions:    &n.positions,
 		tables:       n.Stores.tableReplicas,
 		tableService: n.Stores.attachedTables(),
@@ -172,7 +171,7 @@ func (n *Node) newMember(j *join.Joiner, port *peer.Port) *member {
 		hooksDone:    make(chan struct{}),
 	}
 	m.copyAcks, m.revokeAcks = newAckOutbox(m.propose), newAckOutbox(m.propose)
-	m.handOverCaches = n.Stores.handOverCaches
+	m.handOverCaches, m.declaredHooks = n.Stores.handOverCaches, n.Stores.declaredHooks
 	m.hooksCtx, m.cancelHooks = context.WithCancel(n.ctx)
 	m.peers = &directory{self: m.record.UUID, port: port, topology: m.topology, lifetime: n.ctx}
 	return m

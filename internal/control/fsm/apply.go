@@ -255,7 +255,7 @@ func (c Place) apply(d *draft) Outcome {
 // newLearner returns a replica that has yet to copy everything from the primary.
 func (d *draft) newLearner(nodeID, primary string) topology.Replica {
 	return topology.Replica{
-		Node: nodeID, State: topology.ReplicaLearner, Session: d.index, Emptied: d.next.Node(primary).HasOwnStore,
+		Node: nodeID, State: topology.ReplicaLearner, Session: d.index, Emptied: d.next.Node(primary).HasOwnStore(),
 	}
 }
 

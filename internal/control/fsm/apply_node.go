@@ -156,8 +156,8 @@ func inheritOverrides(n, old *topology.Node) {
 // updateNodeRecord handles a repeated registration of an active incarnation. The node's replicas are not affected.
 func (d *draft) updateNodeRecord(n, old *topology.Node) Outcome {
 	// A process only adds declarations, so a record with fewer belongs to a delayed registration.
-	n.HasOwnStore = n.HasOwnStore || old.HasOwnStore
-	if SameRecord(old, n) && len(n.Workloads) <= len(old.Workloads) && n.HasOwnStore == old.HasOwnStore {
+	n.Hooks |= old.Hooks
+	if SameRecord(old, n) && len(n.Workloads) <= len(old.Workloads) && n.Hooks == old.Hooks {
 		return unchanged("already registered")
 	}
 	if len(n.Workloads) < len(old.Workloads) {
@@ -198,7 +198,7 @@ func (d *draft) reactivateReplicas(n *topology.Node, event topology.ReplicaEvent
 		r := p.Replica(n.ID)
 		hadLastCopy := r.State == topology.ReplicaInSync && p.InSync() == 1
 		d.advanceReplica(r, event)
-		if event == topology.EventNodeReturnedEmpty && n.HasOwnStore {
+		if event == topology.EventNodeReturnedEmpty && n.HasOwnStore() {
 			d.advanceReplica(r, topology.EventStoreEmptied)
 		}
 		if isEmptied && p.Primary != "" { // A copy in flight may have read from the empty store.
@@ -281,7 +281,7 @@ func (d *draft) forgetFailedCopies(nodeID string) {
 func (d *draft) takeOutDownStores(i int) {
 	isDue := func(r topology.Replica) bool {
 		p, n := d.next.Partitions[i], d.next.Node(r.Node)
-		return n.HasOwnStore && n.Impairment == topology.ImpairmentStoreDown && r.TakesWrites() &&
+		return n.HasOwnStore() && n.Impairment == topology.ImpairmentStoreDown && r.TakesWrites() &&
 			p.Primary != "" && p.Primary != r.Node && !d.next.MustStayInSync(p, &r)
 	}
 	for slices.ContainsFunc(d.next.Partitions[i].Replicas, isDue) {
@@ -401,7 +401,7 @@ func (d *draft) removeAllReplicas(nodeID string, lossAccepted bool) {
 }
 
 // SameRecord reports whether registering other would leave n unchanged. It ignores Weight if an operator has
-// overridden the weight of n. It also ignores Workloads and HasOwnStore, which a registered process may extend.
+// overridden the weight of n. It also ignores Workloads and Hooks, which a registered process may extend.
 func SameRecord(n, other *topology.Node) bool {
 	return n.ID == other.ID && n.UUID == other.UUID && n.Incarnation == other.Incarnation &&
 		n.Name == other.Name && n.IP == other.IP && n.RaftAddr == other.RaftAddr && n.GossipAddr == other.GossipAddr &&

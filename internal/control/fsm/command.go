@@ -150,6 +150,8 @@ type AckStep string
 const (
 	// AckCopied means that the learner has copied the partition.
 	AckCopied AckStep = "copied"
+	// AckHookReturned means that the learner's copy may continue in the background. AckCopied follows later.
+	AckHookReturned AckStep = "hook returned"
 	// AckReleased means that the primary has ended its jobs and routed requests; see topology.StageRelease.
 	AckReleased AckStep = "released"
 	// AckRevoked means that the revoked primary has stopped accepting writes and has finished those in flight.

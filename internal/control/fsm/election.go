@@ -351,7 +351,7 @@ func (d *draft) hasFoundRollback(nodeID string) bool {
 
 // hasOwnStore reports whether r has data besides tables. A program can change that data without Write, and so
 // without the minimum of in-sync replicas.
-func (d *draft) hasOwnStore(r topology.Replica) bool { return d.next.Node(r.Node).HasOwnStore }
+func (d *draft) hasOwnStore(r topology.Replica) bool { return d.next.Node(r.Node).HasOwnStore() }
 
 // checkElection verifies the invariants of positions, and that a partition without a primary has a reason to wait.
 func checkElection(t *topology.Topology, p *topology.Partition, report reportFunc) {

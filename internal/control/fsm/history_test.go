@@ -94,7 +94,8 @@ func (h *history) run(steps int) error {
 		first = append(first, RegisterNode{
 			Node: topology.Node{
 				ID: nodeName(i), UUID: nodeName(i) + "-0", Incarnation: 1, Weight: 1 + h.pick(3),
-				ReportsPositions: h.pick(3) != 0, RideThrough: time.Second, HasOwnStore: h.pick(3) == 0,
+				ReportsPositions: h.pick(3) != 0, RideThrough: time.Second,
+				Hooks: []topology.HookSet{topology.HookTransition, 0, 0}[h.pick(3)],
 			},
 		})
 	}

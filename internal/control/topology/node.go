@@ -63,8 +63,8 @@ type Node struct {
 	Workloads []Workload `json:",omitempty"`
 	// Storage is the node's Options.Storage.
 	Storage Storage `json:",omitempty"`
-	// HasOwnStore reports whether the program has OnTransition, OnPartitionChange or OnPosition.
-	HasOwnStore bool `json:",omitempty"`
+	// Hooks has the kinds of hooks that the process has registered for a store of its own.
+	Hooks HookSet `json:",omitempty"`
 	// StoreGeneration increases each time the program reports that this store has lost its data.
 	StoreGeneration uint64 `json:",omitempty"`
 	// ReportsPositions reports whether the program has durable tables or OnPosition. See [Election].
@@ -146,7 +146,7 @@ func (n *Node) Process() Incarnation { return Incarnation{UUID: n.UUID, Number: 
 
 // DeclaresStore reports whether the program has tables or a store of its own. A program without them may still have
 // data, which only [Node.Storage] tells. See [Topology.CanHold].
-func (n *Node) DeclaresStore() bool { return n.HasOwnStore || slices.Contains(n.Stores, TableStore) }
+func (n *Node) DeclaresStore() bool { return n.HasOwnStore() || slices.Contains(n.Stores, TableStore) }
 
 // Eligible reports whether the node can be assigned new replicas: it is active, neither cordoned nor draining, and
 // neither its disk is full nor its store down.

@@ -61,7 +61,7 @@ type Replica struct {
 	// set while the copy is retried, until the replica has a complete copy, or its node or its store returns.
 	Problem string `json:",omitempty"`
 
-	// The next five fields are not states. They are independent observations about a replica that is not in-sync, and
+	// The next six fields are not states. They are independent observations about a replica that is not in-sync, and
 	// each serves another decision. Package fsm sets them, and Next clears them when they no longer apply.
 
 	// Missed reports whether the replica missed a write, so that the primary removed it from the in-sync set.
@@ -70,6 +70,9 @@ type Replica struct {
 	// FallingBehind reports whether the replica is catching up, but more slowly than the partition's writes arrive.
 	// The primary sets and clears it, to warn the operator. A new epoch also clears it.
 	FallingBehind bool `json:",omitempty"`
+	// HookReturned reports whether a learner's OnPartitionChange has returned in this session, before
+	// Options.MinCopyTime was over. The learner waits for the rest of that time without a slot of NodeCopies.
+	HookReturned bool `json:",omitempty"`
 	// Partial reports whether the application's hook may have begun to copy the partition over the replica's data. Its
 	// position then proves nothing in an election, because it stores new writes while it lacks older ones. It is set
 	// only for programs with OnPosition.
@@ -167,6 +170,8 @@ func (r *Replica) Validate() error {
 		return errors.New("may discard keys, but is not in-sync")
 	case r.FallingBehind && !r.CatchingUp():
 		return errors.New("is falling behind, but is not copying")
+	case r.HookReturned && r.State != ReplicaLearner:
+		return errors.New("waits for the end of a copy, but is not a learner")
 	case r.Missed && r.Damaged():
 		return errors.New("is damaged, and counts toward a suspension of its node")
 	}

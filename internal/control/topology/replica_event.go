@@ -127,7 +127,7 @@ func (r Replica) Next(event ReplicaEvent, index uint64) (Replica, bool) {
 
 // enter sets the state, and clears what cannot be true in it.
 func (r *Replica) enter(state ReplicaState) {
-	r.State = state
+	r.State, r.HookReturned = state, false
 	if state == ReplicaInSync || state == ReplicaLagging { // The copy is complete.
 		r.Integrity, r.Partial, r.Problem = r.Integrity.afterCopy(), false, ""
 		r.Emptied = false
@@ -157,7 +157,7 @@ func (r *Replica) interrupt(index uint64) {
 	case ReplicaLagging: // It has a gap from now on, because it misses the writes to the application's own storage.
 		r.restart(index)
 	default:
-		r.Session = index
+		r.Session, r.HookReturned = index, false
 	}
 }
 

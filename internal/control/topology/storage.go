@@ -2,6 +2,21 @@ package topology
 
 import "slices"
 
+// HookSet is a set of the kinds of hooks through which a program keeps a store of its own.
+type HookSet uint32
+
+const (
+	// HookPartitionChange stands for OnPartitionChange.
+	HookPartitionChange HookSet = 1 << iota
+	// HookTransition stands for OnTransition.
+	HookTransition
+	// HookPosition stands for OnPosition.
+	HookPosition
+)
+
+// HasOwnStore reports whether the program has OnTransition, OnPartitionChange or OnPosition.
+func (n *Node) HasOwnStore() bool { return n.Hooks != 0 }
+
 // LacksStore reports whether the node would complete a copy without copying anything: it has StorageNone, or it serves
 // routes or jobs without a store. A program that has declared nothing yet may register its hooks after Start.
 func (n *Node) LacksStore() bool {

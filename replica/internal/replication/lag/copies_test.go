@@ -74,7 +74,9 @@ func TestDisk_OfAReceiverIsExcusedIfHooksCopy(t *testing.T) {
 	} {
 		c := newCluster()
 		c.startCopy("node-2").Replica("node-1").State = topology.ReplicaLearner
-		c.topology.Node("node-1").HasOwnStore = hasHooks
+		if hasHooks {
+			c.topology.Node("node-1").Hooks = topology.HookTransition
+		}
 		c.applyTopology()
 		c.latency["node-1"] = 20 * ms
 		disk := c.monitor.Disk()

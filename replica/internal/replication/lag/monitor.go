@@ -129,7 +129,7 @@ func (m *Monitor) SetTopology(t *topology.Topology) {
 	for _, p := range t.Partitions {
 		m.isHurried = m.isHurried || needsCopyNow(t, p)
 		if r := p.Replica(m.config.NodeID); r != nil && r.State == topology.ReplicaLearner {
-			m.copiesOwnStore = t.Node(r.Node).HasOwnStore
+			m.copiesOwnStore = t.Node(r.Node).HasOwnStore()
 		}
 		for _, r := range p.Replicas {
 			m.hasLagging = m.hasLagging || (r.State == topology.ReplicaLagging && !m.node(r.Node).isFull())
