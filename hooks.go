@@ -11,8 +11,11 @@ import (
 // copyFrom is an in-sync replica on an active node, or nil if there is none. The hook runs on every
 // node, and most applications act only if copyTo is their own node.
 //
-// The hook may block. On copyTo, returning marks the replica as in-sync, so finish copying first.
-// If the hook panics, the node logs the panic and calls the hook again.
+// The hook may block. Finish the copy before you return, and set Options.MinCopyTime to -1. By default
+// the node allows for a copy in a goroutine: the replica becomes in-sync no sooner than 4 s after the call.
+//
+// When the hook is called on copyTo, GetReplicas on copyFrom already includes copyTo. The node calls the hook
+// again if it panics, or if copyFrom has stopped or cannot be reached when the copy should have ended.
 //
 // Calls for one partition run one at a time, and calls for different partitions run concurrently.
 // A change that a newer one has superseded may be skipped. After a restart or a late registration,
@@ -21,8 +24,8 @@ import (
 // A node that restarts may have missed writes, so the hook is called for each of its partitions that
 // another node has kept serving. The hook cannot report an error; use OnTransition if a copy can fail.
 //
-// Register the hook before Start. Without a hook, a new replica becomes in-sync immediately. The leader waits at
-// most 5 s for the first hook of a new node, and not at all for further hooks or for a restarted node.
+// Register the hook before Start. If the other replicas have it, a node's copies wait for it, and so does
+// WaitReady. They wait only 5 s if the node has OnTransition or tables, which may have replaced the hook.
 // A program with StorageNone has nothing to copy, so Start returns ErrInvalid if it has this hook.
 // A registration after Start stops such a node with the same error; see [ClusterKit.Err].
 func (c *ClusterKit) OnPartitionChange(f func(partitionID string, copyFrom *Node, copyTo *Node)) {

@@ -108,6 +108,15 @@ type Options struct {
 	// Start returns ErrInvalid if a program with StorageNone declares a store: a table, a state machine, locks,
 	// OnPartitionChange, OnTransition or OnPosition.
 	Storage Storage
+	// MinCopyTime protects an OnPartitionChange hook that starts its copy in a goroutine, and so cannot report its
+	// end. The copy counts as running for at least this long after the call. Until then the replica is not in sync,
+	// a starting node is not ready, and the source keeps the data. Other copies may start once the hook has returned.
+	// A goroutine that needs longer can lose data.
+	//
+	// Set it to -1 if your hook copies before it returns, or only observes. Any negative value disables the wait.
+	// OnTransition never waits. Default: 4 s. With more, stop nodes with Run or Shutdown, because Stop gives the
+	// copy of a last replica only 4.5 s.
+	MinCopyTime time.Duration
 	// SlowStoreThreshold is how much longer than the others a follower may take in [ClusterKit.Replicate].
 	// A follower that exceeds it, and takes three times as long, is marked out of sync once it has kept
 	// writes waiting for 3 s. The last follower stays, as does the last one outside the primary's zone.
@@ -465,6 +474,7 @@ func internalOptions(o Options) config.Options {
 		Clock:           o.Clock,
 
 		SlowStoreThreshold: o.SlowStoreThreshold,
+		MinCopyTime:        o.MinCopyTime,
 	}
 	converted.RoleChangeTimeout = o.Failover.RoleChangeTimeout
 	converted.Roles = convertEach(o.Security.Roles, internalRole)

@@ -56,6 +56,7 @@ type delivery struct {
 	attempts     int
 	ackFailures  int
 	copyError    string // the hook's last error, once the copy has given up its turn
+	unconfirmed  unconfirmedCopy
 
 	// Hooks run in registration order, so these counts identify the hooks that have succeeded.
 	transitionsDone int
@@ -76,6 +77,7 @@ func (progress *delivery) setCurrent(assignment topology.Assignment) {
 	progress.attempts = 0
 	progress.ackFailures = 0
 	progress.copyError = ""
+	progress.unconfirmed = unconfirmedCopy{}
 	progress.transitionsDone = 0
 	progress.changesDone = 0
 }
@@ -104,7 +106,7 @@ func (d *Dispatcher) beginAttempt(j *job, progress *delivery) {
 	if progress.attempts > 1 && hasHooks {
 		d.stats.Retries++
 	}
-	progress.attempted = j.assignment
+	progress.attempted, progress.awaitingAck = j.assignment, false
 	progress.mayBePrimary = progress.mayBePrimary || j.assignment.Role == topology.RolePrimary
 	p := d.topology.Partitions[j.partition]
 	j.transition = newTransition(d.topology, d.config.NodeID, p, progress.previousRole, j.assignment)

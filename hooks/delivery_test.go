@@ -4,7 +4,6 @@ import (
 	"context"
 	"testing"
 
-	"github.com/skshohagmiah/clusterkit/internal/control/fsm"
 	"github.com/skshohagmiah/clusterkit/internal/control/topology"
 	public "github.com/skshohagmiah/clusterkit/topology"
 )
@@ -57,18 +56,6 @@ func TestApplicableHooks_ChangeFuncsOnlyForLearner(t *testing.T) {
 		if len(gotTransitions) != 1 || len(gotChanges) != wantChanges {
 			t.Errorf("%s: got %d TransitionFuncs and %d ChangeFuncs, want 1 and %d",
 				role, len(gotTransitions), len(gotChanges), wantChanges)
-		}
-	}
-}
-
-func TestAckStepFor_OnlyLearnerAndRevoked(t *testing.T) {
-	t.Parallel()
-	for role, want := range map[topology.Role]fsm.AckStep{
-		topology.RoleNone: "", topology.RoleLearner: fsm.AckCopied, topology.RoleReplica: "",
-		topology.RolePrimary: "", topology.RoleRevoked: fsm.AckRevoked, topology.RoleLeaving: "",
-	} {
-		if got := ackStepFor(topology.Assignment{Role: role}); got != want {
-			t.Errorf("%s: got %q, want %q", role, got, want)
 		}
 	}
 }

@@ -51,6 +51,11 @@ type Config struct {
 	Parallel int
 	// RoleChangeTimeout is the time after which a promotion or a demotion counts as failing. The default is 30 s.
 	RoleChangeTimeout time.Duration
+	// MinCopyTime is the least time from the call of a ChangeFunc until its copy counts. The default is none.
+	MinCopyTime time.Duration
+	// WaitVersion returns nil once the node at a RaftAddr has applied a topology version. It is called concurrently.
+	// By default, the dispatcher does not contact the source of a copy.
+	WaitVersion func(ctx context.Context, addr string, version uint64) error
 	// Logger receives hook failures.
 	Logger *slog.Logger
 }
@@ -103,6 +108,9 @@ type Dispatcher struct {
 	ctx        context.Context // the parent context of all calls
 	cancel     context.CancelFunc
 	stats      fsm.HookStats
+
+	registeredAt       time.Time // when the first topology was reconciled
+	explainMinCopyTime sync.Once
 }
 
 // lane is a set of worker slots.
@@ -258,6 +266,7 @@ func (d *Dispatcher) reconcile() {
 	if isRegistered(latest, self) {
 		d.topology = latest
 		if previous == nil {
+			d.registeredAt = time.Now()
 			d.resumeAfterRestart()
 		}
 	}
@@ -371,8 +380,9 @@ func (d *Dispatcher) schedule(index int) {
 		}
 		progress.lane.queue = slices.DeleteFunc(progress.lane.queue, func(queued int) bool { return queued == index })
 	case stateBackoff:
-		if latest == progress.current && !d.stopping {
-			return // only a new assignment interrupts the backoff
+		hasCopied := latest.Role == topology.RoleLearner && latest == progress.delivered && progress.awaitingAck
+		if latest == progress.current && !d.stopping && !hasCopied {
+			return // Only a new assignment interrupts a backoff. Any change may end a wait of planCopyAck.
 		}
 		progress.retryTimer.Stop()
 	}

@@ -5,7 +5,6 @@ import (
 	"maps"
 	"slices"
 
-	"github.com/skshohagmiah/clusterkit/internal/control/fsm"
 	"github.com/skshohagmiah/clusterkit/internal/control/topology"
 	public "github.com/skshohagmiah/clusterkit/topology"
 )
@@ -52,7 +51,7 @@ type Split struct {
 // nodes.
 //
 // When: on every node, after that node has applied the commit that requests the copy. On copyTo, the
-// hook must perform the copy: returning marks the replica in sync, and a panic is retried. On other
+// hook must perform the copy: copy.go says when it counts as complete, and a panic is retried. On other
 // nodes the call is only a notification, and a panic is not retried.
 //
 // Goroutine: a background goroutine. Calls for one partition, including TransitionFunc calls, run one
@@ -147,18 +146,6 @@ func applicableHooks(
 		changes = nil
 	}
 	return transitions, changes
-}
-
-// ackStepFor returns the acknowledgement to send once the assignment has been delivered. It returns ""
-// if the cluster does not wait for one.
-func ackStepFor(assignment topology.Assignment) fsm.AckStep {
-	switch assignment.Role {
-	case topology.RoleLearner:
-		return fsm.AckCopied
-	case topology.RoleRevoked:
-		return fsm.AckRevoked
-	}
-	return ""
 }
 
 // copyID identifies one copy of a partition to a node.

@@ -31,15 +31,20 @@ type job struct {
 	// Step 3: if ack is not empty, send the acknowledgement.
 	ack       fsm.AckStep
 	ackDetail string // the hook's error text, for fsm.AckPostponed
+
+	source *topology.Node // if set, it must respond before changeHooks are called, or before ack is sent
+	wait   time.Duration  // if the job has no steps: when to plan again, or 0
 }
 
 // jobResult is the outcome of a job.
 type jobResult struct {
-	transitionsDone int   // number of TransitionFuncs that succeeded
-	changesDone     int   // number of ChangeFuncs that succeeded
-	hookErr         error // error of the hook that failed
-	ackErr          error // error from sending the acknowledgement
-	canceled        bool  // the assignment was superseded, or the node is stopping
+	transitionsDone int       // number of TransitionFuncs that succeeded
+	changesDone     int       // number of ChangeFuncs that succeeded
+	hookErr         error     // error of the hook that failed
+	changeCalledAt  time.Time // when the last successful ChangeFunc was called
+	sourceErr       error     // the source did not respond after the copy
+	ackErr          error     // error from sending the acknowledgement
+	canceled        bool      // the assignment was superseded, or the node is stopping
 }
 
 // copyRequest holds the arguments of a ChangeFunc.
@@ -93,7 +98,12 @@ func (d *Dispatcher) nextJob(index int, progress *delivery, cancel context.Cance
 	}
 	if !j.deliver && j.ack == "" && len(j.notifications) == 0 {
 		progress.pendingSince = time.Time{}
-		d.releaseSlot(progress, stateIdle)
+		if j.wait > 0 {
+			progress.awaitingAck = true
+			d.retryAfter(index, progress, j.wait)
+		} else {
+			d.releaseSlot(progress, stateIdle)
+		}
 		return job{}, false
 	}
 	progress.cancel = cancel
@@ -120,8 +130,8 @@ func (d *Dispatcher) planJob(j *job, progress *delivery) {
 	pendingHooks := len(j.transitionHooks) + len(j.changeHooks)
 	j.deliver = needsDelivery(progress.delivered, progress.attempted, j.assignment, pendingHooks)
 	j.transition.PartitionID = p.ID // Most jobs only notify. beginAttempt adds the rest for those that deliver.
-	if j.deliver || progress.awaitingAck {
-		j.ack = ackStepFor(j.assignment)
+	if j.assignment.Role == topology.RoleRevoked && (j.deliver || progress.awaitingAck) {
+		j.ack = fsm.AckRevoked
 	}
 	if j.assignment == localRevocation {
 		j.deliver = progress.mayBePrimary
@@ -135,10 +145,18 @@ func (d *Dispatcher) planJob(j *job, progress *delivery) {
 		j.ackDetail = progress.copyError
 	} else if d.skipsRevocation(j.partition, progress) {
 		j.deliver = false
+	} else if j.assignment.Role == topology.RoleLearner && !j.deliver {
+		d.planCopyAck(j, progress, p)
 	}
 	if !t.Active(self) {
 		j.ack = "" // The cluster would refuse it, and gives the node new assignments when it returns.
 	}
+	d.planChangeHooks(j, progress, p)
+}
+
+// planChangeHooks adds the arguments of the ChangeFuncs to j. The caller must hold d.mu.
+func (d *Dispatcher) planChangeHooks(j *job, progress *delivery, p *topology.Partition) {
+	t, self := d.topology, d.config.NodeID
 
 	// A notification may block, so promotions and the first attempts at other role changes go ahead of it. A handover
 	// does not, because the notified node could then become the primary, whose copy is not reported.
@@ -147,8 +165,12 @@ func (d *Dispatcher) planJob(j *job, progress *delivery) {
 	if len(d.changeHooks) == 0 || goesFirst || d.stopping {
 		return
 	}
-	if j.deliver {
+	if j.deliver && len(j.changeHooks) > 0 {
 		j.localCopy = newCopyRequest(t, p, self)
+	}
+	if from := j.localCopy.from; from != nil {
+		j.source = t.Node(from.ID)
+		progress.unconfirmed.source = copyID{node: from.ID, session: p.Replica(from.ID).Session}
 	}
 	j.notifyHooks = d.changeHooks
 	copies := remoteCopies(t, p, self)
@@ -173,6 +195,15 @@ func (d *Dispatcher) finishJob(progress *delivery, j job, result jobResult) (kee
 	progress.cancel = nil
 	progress.transitionsDone += result.transitionsDone
 	progress.changesDone += result.changesDone
+	switch {
+	case result.changesDone > 0:
+		progress.unconfirmed.calledAt = result.changeCalledAt
+	case result.sourceErr != nil:
+		progress.copyError = summarizeError(result.sourceErr)
+		return true
+	case j.ack == fsm.AckCopied:
+		progress.unconfirmed = unconfirmedCopy{} // The tables may copy next, and do not depend on that source.
+	}
 	superseded := d.latestAssignment(d.topology.Partitions[j.partition]) != j.assignment
 
 	if result.hookErr != nil {
@@ -253,6 +284,10 @@ func (d *Dispatcher) runJob(ctx context.Context, j job) (result jobResult) {
 	if j.ack == "" {
 		return result
 	}
+	if result.sourceErr = d.reachSource(ctx, j); result.sourceErr != nil {
+		return result
+	}
+	d.logCopyAck(j)
 	ackCtx, cancel := context.WithTimeout(ctx, ackTimeout)
 	defer cancel()
 	result.ackErr = d.config.Acker.Ack(ackCtx, fsm.Ack{
@@ -283,10 +318,15 @@ func (d *Dispatcher) deliverAssignment(ctx context.Context, j job) (result jobRe
 		}
 		result.transitionsDone++
 	}
+	if result.hookErr = d.reachSource(ctx, j); result.hookErr != nil {
+		return result
+	}
 	for _, hook := range j.changeHooks {
+		calledAt := time.Now()
 		err := d.callChangeHook(hook, j.localCopy)
 		if err == nil {
-			result.changesDone++ // It cannot see ctx, so its copy is complete for this assignment.
+			result.changesDone++ // It cannot see ctx, so it need not run again for this assignment.
+			result.changeCalledAt = calledAt
 		}
 		result.hookErr = cmp.Or(err, ctx.Err())
 		if result.hookErr != nil {

@@ -165,6 +165,8 @@ type fact struct {
 	Stage       topology.MoveStage
 	Label       string
 	Duration    time.Duration
+	// HookReturned distinguishes the wait for Options.MinCopyTime from the copy before it.
+	HookReturned bool
 }
 
 func downFact(n *topology.Node) fact { return fact{Kind: factDown, Incarnation: n.Process()} }

@@ -12,7 +12,7 @@ import (
 //
 // The nodes will exit at a deadline that the cluster cannot extend. These copies therefore precede all others, and
 // do not wait for the end of a pause. Only the limits of the nodes apply to them.
-func planHandoverCopies(in *Input, out *Output) []fsm.Command {
+func planHandoverCopies(in *Input) []fsm.Command {
 	t := in.Topology
 	var waiting []*topology.Partition
 	for _, p := range t.Partitions {
@@ -37,7 +37,7 @@ func planHandoverCopies(in *Input, out *Output) []fsm.Command {
 		}
 		from := fsm.HandoverSource(t, p)
 		for _, to := range successorsByPreference(t, p, from, roles) {
-			if s.recentCopies.byTarget[to.ID] < in.limits.forNode(to) && s.hasRoom(to, p) && !in.awaitsHooks(to, out) {
+			if s.recentCopies.byTarget[to.ID] < in.limits.forNode(to) && s.hasRoom(to, p) {
 				s.addCopy(p, from.ID, to.ID, topology.ReasonStop)
 				roles[to.ID]++
 				break

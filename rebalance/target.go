@@ -224,7 +224,7 @@ func planInitialPlacement(in *Input) []fsm.Command {
 // freeing disks, draining, replica balancing, following the work, relief and primary balancing. When nothing is left
 // to do, it marks the rebalance complete.
 func planNewMoves(in *Input, out *Output) []fsm.Command {
-	cmds := append(planHandovers(in), planHandoverCopies(in, out)...)
+	cmds := append(planHandovers(in), planHandoverCopies(in)...)
 	pause := in.Topology.Pause
 	if len(cmds) > 0 || (pause != nil && pause.Reason != topology.PauseMassFailure) {
 		return cmds
@@ -237,9 +237,6 @@ func planNewMoves(in *Input, out *Output) []fsm.Command {
 	model := newPlacementModel(in)
 	if !slices.ContainsFunc(model.nodes, (*topology.Node).InService) {
 		return nil
-	}
-	for k, n := range model.nodes {
-		model.problem.Nodes[k].Cordoned = model.problem.Nodes[k].Cordoned || in.awaitsHooks(n, out)
 	}
 	model.setIdealOwners(in)
 	newSingletonSpread(in, model).reserveReplicas()

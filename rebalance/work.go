@@ -50,14 +50,6 @@ func (in *Input) hasJustJoined(n *topology.Node, out *Output) bool {
 	return hasJoined && !in.hasHeldFor(joinedFact(n), declarationQuietPeriod, out)
 }
 
-// awaitsHooks reports whether n has just joined without the hooks of a store, which other nodes have. Its program may
-// register them just after Start. It gets no replicas until then, because their copies would copy nothing.
-func (in *Input) awaitsHooks(n *topology.Node, out *Output) bool {
-	hasHooks := func(n *topology.Node) bool { return n.HasOwnStore() }
-	return !hasHooks(n) && !n.LacksStore() && slices.ContainsFunc(in.Topology.Nodes, hasHooks) &&
-		in.hasJustJoined(n, out)
-}
-
 // leaveUnsuitableNodes moves primary roles to more suitable replicas. Unlike balancing, it does not wait for the
 // copies of other partitions, because the work is not being done until then.
 func (s *scheduler) leaveUnsuitableNodes() {

@@ -28,6 +28,8 @@ const (
 
 	// defaultSlowStoreThreshold is five times that of the tables, because an eviction costs a whole copy.
 	defaultSlowStoreThreshold = 50 * time.Millisecond
+	// defaultMinCopyTime is as long as it can be while a copy still fits into the 4.5 s of the handover in Stop.
+	defaultMinCopyTime = 4 * time.Second
 	// defaultShutdownTimeout, and the 5 s that a node may need afterwards, fit into the 30 s of a pod in Kubernetes.
 	defaultShutdownTimeout = 25 * time.Second
 
@@ -81,6 +83,7 @@ func New(o Options) (*Config, error) {
 	c.setCluster(reject)
 	c.setBootstrap(reject)
 	c.validateAuth(reject)
+	c.MinCopyTime = cmp.Or(o.MinCopyTime, defaultMinCopyTime)
 	c.SlowStoreThreshold = cmp.Or(o.SlowStoreThreshold, defaultSlowStoreThreshold)
 	if o.SlowStoreThreshold < 0 {
 		reject("SlowStoreThreshold %v: use a positive time, or 0 for the default", o.SlowStoreThreshold)

@@ -70,6 +70,7 @@ type Options struct {
 	TotalClientLimits access.Limits
 
 	SlowStoreThreshold time.Duration
+	MinCopyTime        time.Duration
 	RoleChangeTimeout  time.Duration
 }
 

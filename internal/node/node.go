@@ -113,7 +113,10 @@ func New(c *config.Config) *Node {
 	})
 	n.hooks = hooks.New(hooks.Config{
 		NodeID: c.NodeID, Source: &n.Ownership, MayLead: n.Ownership.AllowsWork, Logger: n.logger,
-		RoleChangeTimeout: c.RoleChangeTimeout,
+		RoleChangeTimeout: c.RoleChangeTimeout, MinCopyTime: c.MinCopyTime,
+		WaitVersion: func(ctx context.Context, addr string, version uint64) error {
+			return n.member.Load().client.WaitVersion(ctx, addr, version)
+		},
 	})
 	n.Connections = newConnections(n.ctx, c, n.logger, n.ports, &n.Ownership, &n.member)
 	n.workloads.router = n.newRouter()

@@ -165,6 +165,9 @@ func (m *member) Ack(ctx context.Context, ack fsm.Ack) error {
 			m.copyAcks.post(ack)
 		}
 		return nil
+	case fsm.AckHookReturned:
+		m.copyAcks.post(ack)
+		return nil
 	case fsm.AckRevoked:
 		if err := m.drainWrites(ctx, ack.Partition); err != nil {
 			return err

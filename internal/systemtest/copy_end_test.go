@@ -1,0 +1,186 @@
+package systemtest
+
+import (
+	"context"
+	"log/slog"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/skshohagmiah/clusterkit"
+	"github.com/skshohagmiah/clusterkit/clustertest"
+	"github.com/skshohagmiah/clusterkit/internal/testutil/bubble"
+	"github.com/skshohagmiah/clusterkit/topology"
+)
+
+// learnersOf returns the IDs of the partitions that the node is copying.
+func learnersOf(ck *clusterkit.ClusterKit) (ids []string) {
+	for _, p := range ck.Snapshot().Partitions {
+		if r := p.Replica(ck.GetMyNodeID()); r != nil && r.State == topology.ReplicaLearner {
+			ids = append(ids, p.ID)
+		}
+	}
+	return ids
+}
+
+// onOwnCopy registers an OnPartitionChange hook that ignores the copies of other nodes.
+func onOwnCopy(ck *clusterkit.ClusterKit, copyFrom func(partitionID string, source *clusterkit.Node)) {
+	ck.OnPartitionChange(func(partitionID string, from, to *clusterkit.Node) {
+		if to.ID == ck.GetMyNodeID() {
+			copyFrom(partitionID, from)
+		}
+	})
+}
+
+// lineCounter is a log that counts the lines with a text.
+type lineCounter struct {
+	text  string
+	count atomic.Int32
+}
+
+func (c *lineCounter) Write(line []byte) (int, error) {
+	if strings.Contains(string(line), c.text) {
+		c.count.Add(1)
+	}
+	return len(line), nil
+}
+
+// A restarted node has 16 copies to make, and two slots.
+func TestMinCopyTime_DelaysReadinessWithoutHoldingASlot(t *testing.T) {
+	for name, test := range map[string]struct {
+		option, hook, ready time.Duration
+		warnings            int32
+	}{
+		"default":            {ready: 4 * time.Second, warnings: 1},
+		"longer":             {option: 30 * time.Second, ready: 30 * time.Second, warnings: 1},
+		"off":                {option: -1},
+		"a hook that blocks": {hook: 5 * time.Second, ready: 40 * time.Second},
+	} {
+		t.Run(name, func(t *testing.T) {
+			bubble.Test(t, func(t *testing.T) {
+				warnings := &lineCounter{text: "set MinCopyTime to -1"}
+				c := clustertest.NewCluster(t, 3, func(ck *clusterkit.ClusterKit) any {
+					onOwnCopy(ck, func(string, *clusterkit.Node) { time.Sleep(test.hook) })
+					return nil
+				}, func(_ int, o *clusterkit.Options) {
+					o.Config.PartitionCount, o.MinCopyTime = 16, test.option
+					o.Logger = slog.New(slog.NewTextHandler(warnings, nil))
+				})
+				must(t, c.Node(0).Admin().Configure(t.Context(), clusterkit.Settings{NodeCopies: 2}))
+				must(t, c.Stop(1))
+				warnings.count.Store(0)
+				started := time.Now()
+				c.Restart(1)
+				must(t, c.Node(1).WaitReady(t.Context()))
+				if took := time.Since(started); took < test.ready || took > test.ready+2*time.Second {
+					t.Errorf("the node is ready after %v, want %v", took, test.ready)
+				}
+				if got := warnings.count.Load(); got != test.warnings {
+					t.Errorf("got %d warnings, want %d", got, test.warnings)
+				}
+			})
+		})
+	}
+}
+
+// The default must leave Stop the time to save the only copy of a partition.
+func TestMinCopyTime_FitsIntoStop(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		c := clustertest.NewCluster(t, 3, func(ck *clusterkit.ClusterKit) any {
+			onOwnCopy(ck, func(string, *clusterkit.Node) {})
+			return nil
+		}, func(_ int, o *clusterkit.Options) {
+			o.Config.PartitionCount, o.Config.ReplicationFactor, o.Storage = 64, 1, clusterkit.StorageVolatile
+		})
+		must(t, c.Stop(1))
+	})
+}
+
+// A hook cannot report that it has not reached its source.
+func TestOnPartitionChange_CopyBehindACutDoesNotCount(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		c := clustertest.NewCluster(t, 3, func(ck *clusterkit.ClusterKit) *sync.Map {
+			sources := new(sync.Map)
+			onOwnCopy(ck, func(id string, source *clusterkit.Node) { sources.Store(id, source.ID) })
+			return sources
+		})
+		c.Restart(2)
+		time.Sleep(2 * time.Second)
+		c.Cut(1, 2)
+		time.Sleep(20 * time.Second)
+		behindCut := 0
+		for _, p := range c.Node(0).Snapshot().Partitions {
+			if source, _ := c.App(2).Load(p.ID); source == nodeID(1) {
+				behindCut++
+				if p.Replica(nodeID(2)).State == topology.ReplicaInSync {
+					t.Errorf("the copy of %s counts as complete", p.ID)
+				}
+			}
+		}
+		if behindCut == 0 {
+			t.Error("no copy has crossed the cut")
+		}
+		c.Heal()
+		c.WaitHealthy()
+	})
+}
+
+func TestOnPartitionChange_RegisteredLateMissesNoCopy(t *testing.T) {
+	for name, test := range map[string]struct {
+		node          int
+		delay         time.Duration
+		hasTransition bool
+	}{
+		"on a new node":       {node: 3, delay: 20 * time.Second},
+		"on a restarted node": {node: 1, delay: 20 * time.Second},
+		"after OnTransition":  {node: 3, delay: 3 * time.Second, hasTransition: true},
+	} {
+		t.Run(name, func(t *testing.T) {
+			bubble.Test(t, func(t *testing.T) {
+				isLate := false
+				c := clustertest.NewCluster(t, 3, func(ck *clusterkit.ClusterKit) any {
+					if test.hasTransition {
+						ck.OnTransition(func(context.Context, clusterkit.Transition) error { return nil })
+					}
+					if !isLate {
+						onOwnCopy(ck, func(string, *clusterkit.Node) {})
+					}
+					return nil
+				})
+				time.Sleep(time.Minute)
+				isLate = true
+				c.Restart(test.node)
+				time.Sleep(test.delay)
+				var copied sync.Map
+				onOwnCopy(c.Node(test.node), func(id string, _ *clusterkit.Node) { copied.Store(id, true) })
+				c.WaitHealthy()
+				for _, p := range c.Node(0).Snapshot().Partitions {
+					if _, ok := copied.Load(p.ID); !ok && p.Replica(nodeID(test.node)) != nil {
+						t.Fatalf("the node holds %s, but has never copied it", p.ID)
+					}
+				}
+			})
+		})
+	}
+}
+
+func TestOnPartitionChange_RolloutReplacesItWithOnTransition(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		isNewBuild := false
+		c := clustertest.NewCluster(t, 3, func(ck *clusterkit.ClusterKit) any {
+			if isNewBuild {
+				ck.OnTransition(func(context.Context, clusterkit.Transition) error { return nil })
+			} else {
+				onOwnCopy(ck, func(string, *clusterkit.Node) {})
+			}
+			return nil
+		})
+		isNewBuild = true
+		for i := range 3 {
+			c.Restart(i)
+			c.WaitHealthy()
+		}
+	})
+}
