@@ -18,8 +18,8 @@ import (
 func startBackgroundCopy(t *testing.T, sourceKnows <-chan struct{}) (*fakeCluster, *atomic.Int32) {
 	cluster := newFakeCluster(t, 1, "a", "b", "c")
 	cluster.commit(fsm.Place{Partition: 0, Replicas: []string{"a", "b", "c"}})
-	cluster.commit(fsm.ResetReplica{Partition: 0, Node: "c"})
 	session := cluster.Topology().Partitions[0].Replica("c").Session
+	cluster.commit(fsm.Ack{Node: "b", Incarnation: 1, Session: session, Step: fsm.AckCopied})
 	config := cluster.config("c", 1)
 	config.MinCopyTime = time.Minute
 	config.WaitVersion = func(_ context.Context, addr string, version uint64) error {

@@ -93,7 +93,7 @@ func servePlain(ctx context.Context) error {
 	defer tracker.Wait()
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
-	return serve(ctx, clusterkit.Options{}, func(ck *clusterkit.ClusterKit) http.Handler {
+	return serve(ctx, clusterkit.Options{MinCopyTime: -1}, func(ck *clusterkit.ClusterKit) http.Handler {
 		mux := http.NewServeMux()
 		mux.Handle("/calls", recordHookCalls(ck))
 		var status atomic.Pointer[PlainStatus]

@@ -86,6 +86,7 @@ func declareHook(node *clusterkit.ClusterKit) struct{} {
 
 func (r *run) configure(i int, options *clusterkit.Options) {
 	options.Config.PartitionCount = r.partitions
+	options.MinCopyTime = -1
 	options.Network = countingNetwork{options.Network, &r.sent[i]}
 	if len(r.running) > 0 {
 		options.JoinAddr = r.observer().Snapshot().Node(nodeID(r.running[0])).IP
