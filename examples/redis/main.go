@@ -62,12 +62,23 @@ func (s *store) get(w http.ResponseWriter, r *http.Request) {
 	}
 }
 
-// put and delete fail with 502, because a route's 503 promises that nothing was done.
+// put and delete report a failed write with 502, because a route's 503 promises that nothing was done.
 func (s *store) put(w http.ResponseWriter, r *http.Request) {
 	value, err := io.ReadAll(http.MaxBytesReader(w, r.Body, maxValueBytes))
 	if err != nil {
 		http.Error(w, err.Error(), http.StatusBadRequest)
-	} else if err := s.write(r.Context(), keyOf(r), valueMark+string(value)); err != nil {
+		return
+	}
+	partition, err := s.ck.GetPartition(keyOf(r))
+	if err != nil {
+		http.Error(w, err.Error(), http.StatusServiceUnavailable)
+		return
+	}
+	if err := s.checkRoom(r.Context(), partition); err != nil {
+		http.Error(w, err.Error(), http.StatusInsufficientStorage)
+		return
+	}
+	if err := s.write(r.Context(), keyOf(r), valueMark+string(value)); err != nil {
 		http.Error(w, err.Error(), http.StatusBadGateway)
 	}
 }

@@ -3,6 +3,7 @@ package main
 import (
 	"context"
 	_ "embed"
+	"errors"
 	"fmt"
 	"log"
 	"strings"
@@ -73,6 +74,24 @@ func (s *store) read(ctx context.Context, key string) (value string, found bool,
 	return value, found, err
 }
 
+// checkRoom fails if a server of the partition is full. A follower that refused the value later would go out,
+// and miss the deletes that make room. Any other failure is left to the write.
+func (s *store) checkRoom(ctx context.Context, partition *clusterkit.Partition) error {
+	ctx = context.WithoutCancel(ctx) // The write also continues if the client hangs up.
+	nodes := s.ck.GetNodes(partition)
+	errs := make([]error, len(nodes))
+	var calls sync.WaitGroup
+	for i, node := range nodes {
+		calls.Go(func() {
+			if err := s.call(ctx, node, "room", "", 0).Err(); redis.HasErrorPrefix(err, "FULL") {
+				errs[i] = fmt.Errorf("the Redis of %s: %w", node.ID, err)
+			}
+		})
+	}
+	calls.Wait()
+	return errors.Join(errs...)
+}
+
 // write stores a value or a tombstone on all replicas, even if the client hangs up after the first.
 func (s *store) write(ctx context.Context, key, content string) error {
 	return s.ck.Write(context.WithoutCancel(ctx), key, func(ctx context.Context, token clusterkit.FencingToken) error {
@@ -105,16 +124,23 @@ func (s *store) onTransition(ctx context.Context, t clusterkit.Transition) error
 }
 
 // copyPartition merges the primary's records into those that this node has, one page at a time.
+// On a full server it fails only after the last page, because each page may have deletes that make room.
 func (s *store) copyPartition(ctx context.Context, t clusterkit.Transition) error {
+	var errFull error
 	for cursor := "0"; ; {
 		page, err := s.call(ctx, *t.Primary, "scan", t.PartitionID, t.Epoch, digits(t.Version), cursor).Slice()
 		if err != nil {
 			return err
 		}
 		cursor = page[0].(string)
-		err = s.call(ctx, s.self, "merge", t.PartitionID, t.Epoch, page[1].([]any)...).Err()
-		if err != nil || cursor == "0" {
+		err = s.call(ctx, s.self, "copy", t.PartitionID, t.Epoch, page[1].([]any)...).Err()
+		if redis.HasErrorPrefix(err, "FULL") {
+			errFull = err
+		} else if err != nil {
 			return err
+		}
+		if cursor == "0" {
+			return errFull
 		}
 	}
 }

@@ -98,13 +98,53 @@ func TestScript_IsNoSourceAfterADrop(t *testing.T) {
 	}
 }
 
-func TestScript_ChecksMemory(t *testing.T) {
+func TestScript_RefusesAServerThatEvicts(t *testing.T) {
 	f := newFixture(t)
 	must(t, f.server.ConfigSet(t.Context(), "maxmemory-policy", "allkeys-lru").Err())
 	f.refuses("EVICTS", "check")
-	must(t, f.server.ConfigSet(t.Context(), "maxmemory-policy", "noeviction").Err())
-	must(t, f.server.ConfigSet(t.Context(), "maxmemory", "1").Err())
-	f.refuses("OOM", "check")
+}
+
+func TestScript_RunsOnAFullServer(t *testing.T) {
+	f := newFixture(t)
+	f.run("merge", testEpoch, "color", testRecord(1, "=blue"))
+	f.server.limitMemory(t, 1)
+	must(t, f.server.ScriptFlush(t.Context()).Err())
+
+	f.run("check", 0)
+	f.refuses("FULL", "room")
+	f.run("promote", testEpoch+1, digits(2))
+	f.refuses("FENCED", "merge", "color", testRecord(2, "=red"))
+	if got := f.run("read", testEpoch+1, "color"); got != "=blue" {
+		t.Errorf("read %q, want =blue", got)
+	}
+	f.run("scan", testEpoch+1, digits(3), "0")
+	f.run("merge", testEpoch+1, "color", testRecord(3, tombstone))
+	f.run("drop", testEpoch+1)
+	must(t, f.server.FlushAll(t.Context()).Err())
+	f.run("adopt", 0)
+}
+
+func TestCopyPartition_BringsEveryDeleteToAFullServer(t *testing.T) {
+	const keys = 300 // of each kind, which makes several pages
+	primary, learner := newFixture(t), newFixture(t)
+	want := map[string]string{}
+	for i := range keys {
+		deleted, added := fmt.Sprint("deleted-", i), fmt.Sprint("added-", i)
+		want[deleted] = testRecord(2, tombstone)
+		learner.run("merge", testEpoch, deleted, testRecord(1, "=blue"))
+		primary.run("merge", testEpoch, deleted, want[deleted], added, testRecord(3, "=red"))
+	}
+	learner.server.limitMemory(t, 1)
+
+	err := learner.copyPartition(t.Context(), clusterkit.Transition{
+		PartitionID: testPartition, Epoch: testEpoch, Primary: &primary.self,
+	})
+	if !redis.HasErrorPrefix(err, "FULL") {
+		t.Errorf("got %v, want FULL for a copy that lacks values", err)
+	}
+	if got := learner.records(); !maps.Equal(got, want) {
+		t.Errorf("the learner has %v, want only the tombstones", got)
+	}
 }
 
 func TestCopyPartition_MergesPagesAndAnnouncesTheLearner(t *testing.T) {
