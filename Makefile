@@ -9,7 +9,7 @@ export CGO_ENABLED := 0
 help:
 	@grep -E '^[a-z-]+:.*## ' $(MAKEFILE_LIST) | awk -F ':.*## ' '{ printf "%-14s%s\n", $$1, $$2 }'
 
-demo: bin/bench ## start five nodes, put a table under load, and kill two nodes (KEEP=1 leaves them running)
+demo: bin/bench ## show the hook, then kill two of five nodes under load (KEEP=1 leaves them running)
 	@bin/bench demo $(if $(KEEP),-keep)
 
 test: ## test the pure packages, the components, and each feature on one cluster

@@ -26,6 +26,7 @@ import (
 // demo stores one entry per file in a cluster of the tableserver example. Under a live load, it kills and
 // restarts a primary and then the Raft leader. It then reads every entry back. Only one node is down at
 // a time, because the cluster immediately copies a partition that is left with one live replica.
+// Before all that, it shows OnPartitionChange on a smaller cluster; see showHook.
 type demo struct {
 	dir   string
 	limit int
@@ -45,7 +46,7 @@ type demo struct {
 
 var demoCommand = command.Command{
 	Name:    "demo",
-	Summary: "start five nodes, store real data, kill two nodes under load, and time the failovers",
+	Summary: "show the hook, store real data, kill two of five nodes under load, and time the failovers",
 	Setup: func(flags command.Flags) command.Run {
 		d := &demo{values: make(map[string]string)}
 		flags.StringVar(&d.dir, "data", "", "`directory` whose files become entries (default: GOROOT/src)")
@@ -70,7 +71,10 @@ func (d *demo) detail(format string, args ...any) { fmt.Printf("         "+forma
 func (d *demo) run(ctx context.Context, env *command.Env) error {
 	d.headline = report.Progress(os.Stdout)
 	env.Logf = d.detail
-	d.step("Building and starting %d nodes on loopback: %d partitions, 3 replicas each",
+	if err := d.showHook(ctx, env); err != nil {
+		return err
+	}
+	d.step("Building and starting a new cluster of %d nodes with a table: %d partitions, 3 replicas each",
 		d.spec.Nodes, d.spec.Partitions)
 	return env.WithClient(ctx, system.TableServer, d.spec, d.runSteps)
 }

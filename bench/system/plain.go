@@ -108,6 +108,10 @@ func servePlain(ctx context.Context) error {
 // HookCall is a call of OnPartitionChange on a Plain node.
 type HookCall struct {
 	At time.Time
+	// Partition is the ID of the partition.
+	Partition string
+	// CopyFrom is the ID of the node that has the data, or empty if there is none.
+	CopyFrom string
 	// CopyTo is the ID of the node that must copy the partition.
 	CopyTo string
 }
@@ -116,10 +120,14 @@ type HookCall struct {
 func recordHookCalls(ck *clusterkit.ClusterKit) http.HandlerFunc {
 	var mu sync.Mutex
 	var calls []HookCall
-	ck.OnPartitionChange(func(_ string, _, copyTo *clusterkit.Node) {
+	ck.OnPartitionChange(func(partition string, copyFrom, copyTo *clusterkit.Node) {
 		mu.Lock()
 		defer mu.Unlock()
-		calls = append(calls, HookCall{At: time.Now(), CopyTo: copyTo.ID})
+		call := HookCall{At: time.Now(), Partition: partition, CopyTo: copyTo.ID}
+		if copyFrom != nil {
+			call.CopyFrom = copyFrom.ID
+		}
+		calls = append(calls, call)
 	})
 	return func(w http.ResponseWriter, _ *http.Request) {
 		mu.Lock()
@@ -128,11 +136,16 @@ func recordHookCalls(ck *clusterkit.ClusterKit) http.HandlerFunc {
 	}
 }
 
+// HookCalls returns the calls of a Plain node's hook since the given time, in order.
+func HookCalls(ctx context.Context, n *cluster.Node, since time.Time) (calls []HookCall, err error) {
+	err = n.Do(ctx, http.MethodGet, cluster.KV, "/calls", nil, &calls)
+	return slices.DeleteFunc(calls, func(call HookCall) bool { return call.At.Before(since) }), err
+}
+
 // WaitHookCalls waits until a Plain node has called its hook since the given time, and returns these calls in order.
 func WaitHookCalls(ctx context.Context, n *cluster.Node, since time.Time) (calls []HookCall, err error) {
 	err = cluster.Poll(ctx, "OnPartitionChange on "+n.ID, func() error {
-		err := n.Do(ctx, http.MethodGet, cluster.KV, "/calls", nil, &calls)
-		calls = slices.DeleteFunc(calls, func(call HookCall) bool { return call.At.Before(since) })
+		calls, err = HookCalls(ctx, n, since)
 		if err == nil && len(calls) == 0 {
 			return errors.New("it has not fired")
 		}
