@@ -22,7 +22,11 @@
 // This program answers where a key belongs, until it gets a signal:
 //
 //	func main() {
-//		ck, err := clusterkit.NewClusterKit(clusterkit.Options{NodeID: "node-1", HTTPAddr: ":8080"})
+//		options, err := clusterkit.OptionsFromEnv()
+//		if err != nil {
+//			log.Fatal(err)
+//		}
+//		ck, err := clusterkit.NewClusterKit(options)
 //		if err != nil {
 //			log.Fatal(err)
 //		}
@@ -32,7 +36,7 @@
 //			}
 //		})
 //		mux := http.NewServeMux()
-//		mux.HandleFunc("GET /{key}", func(w http.ResponseWriter, r *http.Request) {
+//		mux.HandleFunc("GET /owner/{key}", func(w http.ResponseWriter, r *http.Request) {
 //			partition, err := ck.GetPartition(r.PathValue("key"))
 //			if err != nil {
 //				http.Error(w, err.Error(), http.StatusServiceUnavailable)
@@ -40,16 +44,18 @@
 //			}
 //			fmt.Fprintf(w, "%s; this node owns it: %t\n", partition.ID, ck.IsPrimary(partition))
 //		})
+//		ck.Mount(mux) // The handler shares HTTP_ADDR with the cluster's own API.
 //		ctx, stop := signal.NotifyContext(context.Background(), syscall.SIGINT, syscall.SIGTERM)
 //		defer stop()
-//		if err := ck.Run(ctx, &http.Server{Addr: "localhost:9080", Handler: mux}); err != nil {
+//		if err := ck.Run(ctx, nil); err != nil {
 //			log.Fatal(err)
 //		}
 //	}
 //
-// The node "node-1" bootstraps the cluster. Every other node sets Options.JoinAddr
-// to the HTTPAddr of a member. [ClusterKit.Run] starts the node and the server, and
-// stops both gracefully. A program that has a main loop of its own calls
+// Each process gets its own NODE_ID, HTTP_ADDR and DATA_DIR; see [OptionsFromEnv].
+// The node "node-1" bootstraps the cluster. Every other node sets JOIN_ADDR to the
+// HTTP_ADDR of a member. [ClusterKit.Run] starts the node, and stops it
+// gracefully. A program that has a main loop of its own calls
 // [ClusterKit.Start], [ClusterKit.WaitReady] and [ClusterKit.Stop] instead.
 //
 // Everything else is optional, and builds on this core.
@@ -69,7 +75,10 @@
 // a command and saves a snapshot. ClusterKit gives all its replicas the same
 // commands in the same order, and moves their files when nodes join or fail.
 //
-// # If your store replicates itself
+// # If you replicate the data yourself
+//
+// Give each node a local database as a plain store, and send each change to the
+// replicas with [ClusterKit.Replicate].
 //
 // Suppose that IsPrimary returns true, and the partition moves before your code
 // has stored the value. The new primary then lacks the write. [ClusterKit.Write]

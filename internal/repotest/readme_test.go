@@ -1,8 +1,9 @@
 package repotest
 
 import (
-	"bufio"
 	"context"
+	"errors"
+	"fmt"
 	"io"
 	"net/http"
 	"os"
@@ -10,26 +11,58 @@ import (
 	"path/filepath"
 	"regexp"
 	"runtime"
+	"slices"
 	"strings"
-	"syscall"
 	"testing"
 	"time"
+
+	"github.com/skshohagmiah/clusterkit/internal/lab/cluster"
 )
 
 // goBlock matches a Go code block in Markdown, and captures the code.
 var goBlock = regexp.MustCompile("(?s)```go\n(.*?)```")
 
-// TestReadme_ProgramRuns builds the program in README.md, sends it the request
-// that the README shows, and checks that SIGTERM stops it gracefully.
-func TestReadme_ProgramRuns(t *testing.T) {
+// originalCommands has the variables with which the original ClusterKit starts three nodes.
+var originalCommands = []string{
+	"NODE_ID=node-1 NODE_NAME=Server-1 HTTP_ADDR=:8080 RAFT_ADDR=127.0.0.1:9001 BOOTSTRAP=true DATA_DIR=./data/node1",
+	"NODE_ID=node-2 NODE_NAME=Server-2 HTTP_ADDR=:8081 RAFT_ADDR=127.0.0.1:9002 JOIN_ADDR=localhost:8080 " +
+		"DATA_DIR=./data/node2",
+	"NODE_ID=node-3 NODE_NAME=Server-3 HTTP_ADDR=:8082 RAFT_ADDR=127.0.0.1:9003 JOIN_ADDR=localhost:8080 " +
+		"DATA_DIR=./data/node3",
+}
+
+// TestReadme_ProgramFormsACluster starts the unchanged program of README.md three times, sends each node the request
+// that the README shows, and checks that SIGTERM stops them gracefully.
+func TestReadme_ProgramFormsACluster(t *testing.T) {
 	t.Parallel()
 	readme := readText(t, "README.md")
 	program := goBlock.FindStringSubmatch(readme)
-	request := regexp.MustCompile("`curl localhost:9080(/.*?)` prints `(.*?)`").FindStringSubmatch(readme)
-	if program == nil || request == nil {
-		t.Fatal("README.md lacks its program or the request for it")
+	request := regexp.MustCompile("`curl localhost:8080(/.*?)` prints `(.*?)`").FindStringSubmatch(readme)
+	var readmeCommands []string
+	for line := range strings.Lines(readme) {
+		if variables, ok := strings.CutSuffix(line, " go run main.go\n"); ok {
+			readmeCommands = append(readmeCommands, variables)
+		}
 	}
-	runForOneRequest(t, buildProgram(t, withFreePorts(t, program[1])), request[1], request[2])
+	if program == nil || request == nil || len(readmeCommands) != 3 {
+		t.Fatal("README.md lacks its program, the three commands that start it, or the request for it")
+	}
+	binary := buildProgram(t, program[1])
+	for name, commands := range map[string][]string{"readme": readmeCommands, "original": originalCommands} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			nodes := startNodes(t, binary, commands)
+			waitForOneOwner(t, nodes, request[1], request[2])
+			if runtime.GOOS == "windows" { // It has no SIGTERM.
+				return
+			}
+			for _, n := range slices.Backward(nodes) {
+				if err := errors.Join(n.Stop(), n.ExitErr()); err != nil {
+					t.Errorf("%s did not stop gracefully: %v", n.ID, err)
+				}
+			}
+		})
+	}
 }
 
 func TestReadme_StartsWithTheTwoCommands(t *testing.T) {
@@ -73,22 +106,6 @@ func readText(t *testing.T, path string) string {
 	return string(content)
 }
 
-// withFreePorts replaces the default addresses of a program with port 0 on loopback.
-// A port that the test chose could be taken by another process while the program compiles.
-func withFreePorts(t *testing.T, source string) string {
-	t.Helper()
-	for fixed, free := range map[string]string{
-		`HTTPAddr: ":8080"`: `HTTPAddr: "127.0.0.1:0", RaftAddr: "127.0.0.1:0", GossipAddr: "127.0.0.1:0"`,
-		`"localhost:9080"`:  `"127.0.0.1:0"`,
-	} {
-		if !strings.Contains(source, fixed) {
-			t.Fatalf("program does not contain %s", fixed)
-		}
-		source = strings.Replace(source, fixed, free, 1)
-	}
-	return source
-}
-
 // buildProgram compiles source against this module and returns the path of the binary.
 func buildProgram(t *testing.T, source string) string {
 	t.Helper()
@@ -104,44 +121,61 @@ func buildProgram(t *testing.T, source string) string {
 	return binary
 }
 
-// runForOneRequest runs a program, and gets path once its node is ready. It then sends SIGTERM, and expects
-// exit status 0. Windows has no SIGTERM, so the program is killed there.
-func runForOneRequest(t *testing.T, binary, path, want string) {
+// startNodes runs the binary once for each list of variables. Other programs may use the ports in these lists, so
+// each node gets free ones instead.
+func startNodes(t *testing.T, binary string, commands []string) (nodes []*cluster.Node) {
+	t.Helper()
+	dir := t.TempDir()
+	replacements := []string{"./data", dir}
+	for i, command := range commands {
+		n, err := cluster.NewNode(cluster.Spec{Dir: dir}, i+1)
+		if err != nil {
+			t.Fatal(err)
+		}
+		t.Cleanup(func() {
+			n.Close()
+			t.Logf("the log of %s:\n%s", n.ID, n.Output())
+		})
+		replacements = append(replacements, fmt.Sprint(":", 8080+i), fmt.Sprint(":", n.Ports[cluster.HTTP]))
+		for variable := range strings.FieldsSeq(command) {
+			name, value, _ := strings.Cut(variable, "=")
+			n.Setenv(name, strings.NewReplacer(replacements...).Replace(value))
+		}
+		n.Setenv("RAFT_ADDR", n.Addr(cluster.Raft))
+		n.Setenv("GOSSIP_ADDR", n.Addr(cluster.Gossip))
+		n.Args = []string{binary}
+		if err := n.Start(); err != nil {
+			t.Fatal(err)
+		}
+		nodes = append(nodes, n)
+	}
+	return nodes
+}
+
+// waitForOneOwner waits until the nodes have shared the partitions, and only one gives the owner's response to path.
+func waitForOneOwner(t *testing.T, nodes []*cluster.Node, path, ownerResponse string) {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 	defer cancel()
-	cmd := exec.CommandContext(ctx, binary)
-	cmd.Dir = t.TempDir()
-	stderr, err := cmd.StderrPipe()
+	watcher := cluster.Watch(ctx, nodes)
+	defer watcher.Stop()
+	if err := watcher.Wait(ctx, "one cluster", cluster.Views.Settled); err != nil {
+		t.Fatal(err)
+	}
+	otherResponse := strings.Replace(ownerResponse, "true", "false", 1)
+	want := []string{otherResponse, otherResponse, ownerResponse}
+	err := cluster.Poll(ctx, "one owner", func() error {
+		var got []string
+		for _, n := range nodes {
+			got = append(got, getText(t, n.URL(cluster.HTTP, path)))
+		}
+		if slices.Sort(got); !slices.Equal(got, want) {
+			return fmt.Errorf("GET %s = %q, want %q", path, got, want)
+		}
+		return nil
+	})
 	if err != nil {
 		t.Fatal(err)
-	}
-	if err := cmd.Start(); err != nil {
-		t.Fatal(err)
-	}
-	graceful := runtime.GOOS != "windows"
-	stopSignal := syscall.SIGKILL
-	if graceful {
-		stopSignal = syscall.SIGTERM
-	}
-	var addr, got string
-	for lines := bufio.NewScanner(stderr); lines.Scan(); {
-		t.Log(lines.Text())
-		if _, after, ok := strings.Cut(lines.Text(), "server is listening addr="); ok {
-			addr = after
-		}
-		if strings.Contains(lines.Text(), "node is ready") {
-			got = getText(t, "http://"+addr+path)
-			if err := cmd.Process.Signal(stopSignal); err != nil {
-				t.Error(err)
-			}
-		}
-	}
-	if err := cmd.Wait(); err != nil && graceful {
-		t.Errorf("program did not stop gracefully: %v", err)
-	}
-	if got != want {
-		t.Errorf("GET %s = %q, want %q", path, got, want)
 	}
 }
 

@@ -31,11 +31,12 @@ type Process struct {
 	// Host is where the process runs. Nil means the namespace of this program.
 	Host *network.Host
 
-	mu     sync.Mutex
-	env    []string
-	cmd    *exec.Cmd     // nil unless the process is running
-	exited chan struct{} // closed when cmd has exited
-	reaper sync.WaitGroup
+	mu      sync.Mutex
+	env     []string
+	cmd     *exec.Cmd     // nil unless the process is running
+	exited  chan struct{} // closed when cmd has exited
+	exitErr error
+	reaper  sync.WaitGroup
 }
 
 // Setenv sets a variable for later starts. The process also inherits this program's environment.
@@ -69,10 +70,10 @@ func (p *Process) Start() error {
 	p.cmd = cmd
 	p.exited = exited
 	p.reaper.Go(func() {
-		_ = cmd.Wait() // most processes are killed
+		err := cmd.Wait()
 		p.mu.Lock()
 		defer p.mu.Unlock()
-		p.cmd = nil
+		p.cmd, p.exitErr = nil, err
 		close(exited)
 	})
 	return nil
@@ -109,6 +110,13 @@ func (p *Process) WaitExit(ctx context.Context) error {
 	case <-ctx.Done():
 		return fmt.Errorf("waiting for process %d to exit: %w", cmd.Process.Pid, ctx.Err())
 	}
+}
+
+// ExitErr returns the error of the last exit. It is nil after status 0, and before the first exit.
+func (p *Process) ExitErr() error {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	return p.exitErr
 }
 
 // Kill sends SIGKILL and waits up to 10 s for the exit. It does nothing if the process is not running.
