@@ -34,7 +34,7 @@ const (
 	retryPause   = 50 * time.Millisecond
 )
 
-// hookStore is a key-value store that replicates itself by the rules of docs/own-storage.md. The primary stores a
+// hookStore is a key-value store whose program follows the rules of docs/own-storage.md. The primary stores a
 // write, and calls Replicate. A replica rejects former primaries by their epochs. A learner replaces its data with
 // that of the primary, and a node without a role deletes the partition.
 type hookStore struct {
