@@ -12,7 +12,7 @@ import (
 // node, and most applications act only if copyTo is their own node.
 //
 // The hook may block. Finish the copy before you return, and set Options.MinCopyTime to -1. By default
-// the node allows for a copy in a goroutine: the replica becomes in-sync no sooner than 4 s after the call.
+// the node allows for a copy in a goroutine: the replica becomes in-sync no sooner than 5 s after the call.
 //
 // When the hook is called on copyTo, GetReplicas on copyFrom already includes copyTo. The node calls the hook
 // again if it panics, or if copyFrom has stopped or cannot be reached when the copy should have ended.
@@ -24,7 +24,7 @@ import (
 // A node that restarts may have missed writes, so the hook is called for each of its partitions that
 // another node has kept serving. The hook cannot report an error; use OnTransition if a copy can fail.
 //
-// Register the hook before Start. If the other replicas have it, a node's copies wait for it, and so does
+// Register the hook before Start. If the other nodes have it, a node's copies wait for it, and so does
 // WaitReady. They wait only 5 s if the node has OnTransition or tables, which may have replaced the hook.
 // A program with StorageNone has nothing to copy, so Start returns ErrInvalid if it has this hook.
 // A registration after Start stops such a node with the same error; see [ClusterKit.Err].

@@ -111,11 +111,10 @@ type Options struct {
 	// MinCopyTime protects an OnPartitionChange hook that starts its copy in a goroutine, and so cannot report its
 	// end. The copy counts as running for at least this long after the call. Until then the replica is not in sync,
 	// a starting node is not ready, and the source keeps the data. Other copies may start once the hook has returned.
-	// A goroutine that needs longer can lose data.
+	// The time must therefore suffice for all of the node's data, or keys can be lost.
 	//
 	// Set it to -1 if your hook copies before it returns, or only observes. Any negative value disables the wait.
-	// OnTransition never waits. Default: 4 s. With more, stop nodes with Run or Shutdown, because Stop gives the
-	// copy of a last replica only 4.5 s.
+	// OnTransition never waits. Keep the time below ShutdownTimeout, because a stop may need a copy. Default: 5 s.
 	MinCopyTime time.Duration
 	// SlowStoreThreshold is how much longer than the others a follower may take in [ClusterKit.Replicate].
 	// A follower that exceeds it, and takes three times as long, is marked out of sync once it has kept

@@ -17,13 +17,16 @@ import (
 //
 //	0 s  node-2 confirms that it knows the learner, so that every later write reaches node-4
 //	0 s  the hook returns; AckHookReturned lets the leader start the next copy
-//	4 s  MinCopyTime is over; node-2 has stayed in sync, and still responds; AckCopied
+//	5 s  MinCopyTime is over; node-2 has stayed in sync, and still responds; AckCopied
 //
 // If node-2 has stopped in between, the copy may lack keys. It is postponed, and begins again with another source.
 
 // lateHookWait is how long after its start a node expects further hooks, if its sources have them. A program may
 // register its hooks after Start. After that time, it is taken for another build, which needs fewer hooks.
 const lateHookWait = 5 * time.Second
+
+// copyHooks are the kinds of hooks that copy data.
+const copyHooks = topology.HookPartitionChange | topology.HookTransition
 
 // unconfirmedCopy is a copy by ChangeFuncs whose end is unknown. The zero value means that there is none.
 type unconfirmedCopy struct {
@@ -35,16 +38,21 @@ type unconfirmedCopy struct {
 // The caller must hold d.mu.
 func (d *Dispatcher) planCopyAck(j *job, progress *delivery, p *topology.Partition) {
 	t, pending := d.topology, progress.unconfirmed
-	self, sources := t.Node(d.config.NodeID), t.Sources(p, d.config.NodeID)
-	lacksHooks := sharedCopyHooks(sources)&^d.registeredHooks() != 0
+	self, missing := t.Node(d.config.NodeID), copyHooks&^d.registeredHooks()
+	lacksHooks := slices.ContainsFunc(t.Sources(p, self.ID), func(n *topology.Node) bool {
+		return n.Hooks&missing != 0
+	})
 	hookWait := lateHookWait - time.Since(d.registeredAt)
 	copyWait := time.Until(pending.calledAt.Add(d.config.MinCopyTime))
 	switch {
 	case lacksHooks && hookWait > 0:
 		j.wait = hookWait
-	case lacksHooks && d.registeredHooks() == 0 && !mayDropStore(self, sources):
-		j.ack, j.ackDetail = fsm.AckPostponed, "the other replicas have a hook that copies, and this node has none: "+
-			"register it before Start, or set Options.ForwardOnly"
+	case lacksHooks && missing == copyHooks && needsCopyHook(t, self):
+		j.ack, j.ackDetail = fsm.AckPostponed, "the other nodes have a hook that copies, and this node has none: "+
+			"register it before Start, or an empty one if there is nothing to copy"
+		if p.Move != nil && p.Move.To == self.ID {
+			j.ack = fsm.AckFailed // The move takes another target.
+		}
 	case pending.calledAt.IsZero():
 		j.ack = fsm.AckCopied
 	case !t.Active(pending.source.node) || !slices.Contains(completedCopies(p, self.ID), pending.source):
@@ -69,22 +77,20 @@ func (d *Dispatcher) registeredHooks() (kinds topology.HookSet) {
 	return kinds
 }
 
-// sharedCopyHooks returns the kinds of hooks that copy, and that all the nodes have. A canary that adds a hook
-// therefore does not hold up the other nodes.
-func sharedCopyHooks(nodes []*topology.Node) topology.HookSet {
-	kinds := topology.HookPartitionChange | topology.HookTransition
-	for _, n := range nodes {
-		kinds &= n.Hooks
+// needsCopyHook reports whether a node without hooks must not complete a copy, because all nodes with data have
+// one. A canary that adds a hook thus holds up no other node. A program may also move on to tables, or give up its
+// store once an operator drains all those nodes. See Topology.CanHold for nodes that will never have a store.
+func needsCopyHook(t *topology.Topology, self *topology.Node) bool {
+	storeStays := false
+	for _, p := range t.Partitions {
+		for _, holder := range t.Sources(p, self.ID) {
+			if holder.Hooks&copyHooks == 0 {
+				return false
+			}
+			storeStays = storeStays || !holder.DrainRequested()
+		}
 	}
-	return kinds
-}
-
-// mayDropStore reports whether a node without hooks may replace sources that have them: the program has moved on to
-// tables, or an operator is draining the last nodes with a store. See also Topology.CanHold.
-func mayDropStore(self *topology.Node, sources []*topology.Node) bool {
-	stays := func(n *topology.Node) bool { return !n.DrainRequested() }
-	return slices.Contains(self.Stores, topology.TableStore) ||
-		(self.LacksStore() && !slices.ContainsFunc(sources, stays))
+	return storeStays && !slices.Contains(self.Stores, topology.TableStore)
 }
 
 // reachSource returns nil once the job's source has confirmed that it knows the learner, or if the job has no source.
@@ -103,7 +109,7 @@ func (d *Dispatcher) reachSource(ctx context.Context, j job) error {
 // logCopyAck explains why a copy whose hooks have returned does not count yet.
 func (d *Dispatcher) logCopyAck(j job) {
 	switch j.ack {
-	case fsm.AckPostponed:
+	case fsm.AckPostponed, fsm.AckFailed:
 		d.config.Logger.Warn("copy postponed", "partition", j.transition.PartitionID, "error", j.ackDetail)
 	case fsm.AckHookReturned:
 		d.explainMinCopyTime.Do(func() {

@@ -28,8 +28,8 @@ const (
 
 	// defaultSlowStoreThreshold is five times that of the tables, because an eviction costs a whole copy.
 	defaultSlowStoreThreshold = 50 * time.Millisecond
-	// defaultMinCopyTime is as long as it can be while a copy still fits into the 4.5 s of the handover in Stop.
-	defaultMinCopyTime = 4 * time.Second
+	// defaultMinCopyTime is a compromise: a longer time protects more data, but delays each new replica.
+	defaultMinCopyTime = 5 * time.Second
 	// defaultShutdownTimeout, and the 5 s that a node may need afterwards, fit into the 30 s of a pod in Kubernetes.
 	defaultShutdownTimeout = 25 * time.Second
 

@@ -113,17 +113,21 @@ func (r *handoverReport) partitionsErr(ids []string, consequence string) error {
 }
 
 // Stop shuts the node down gracefully. The node remains in the topology and can rejoin later.
-// Stop returns within stopTimeout, and may be called more than once.
+// Stop returns within stopTimeout and the wait for one round of copies. It may be called more than once.
 func (n *Node) Stop() error {
-	n.requestStop(time.Now().Add(stopHandoverTimeout))
-	defer time.AfterFunc(stopHandoverTimeout, n.stop.clock.expire).Stop()
-	deadline := time.NewTimer(stopTimeout)
+	var copyWait time.Duration // The successors run the same program, so their copies take at least this long.
+	if n.Stores.declaredHooks()&topology.HookPartitionChange != 0 {
+		copyWait = max(n.config.MinCopyTime, 0)
+	}
+	n.requestStop(time.Now().Add(stopHandoverTimeout + copyWait))
+	defer time.AfterFunc(stopHandoverTimeout+copyWait, n.stop.clock.expire).Stop()
+	deadline := time.NewTimer(stopTimeout + copyWait)
 	defer deadline.Stop()
 	select {
 	case <-n.done:
 	case <-deadline.C:
 		return fmt.Errorf("clusterkit: the node did not stop within %v: its disk may be hung; exit the process",
-			stopTimeout)
+			stopTimeout+copyWait)
 	}
 	if err := n.failure(); err != nil {
 		return err

@@ -53,7 +53,7 @@ func TestMinCopyTime_DelaysReadinessWithoutHoldingASlot(t *testing.T) {
 		option, hook, ready time.Duration
 		warnings            int32
 	}{
-		"default":            {ready: 4 * time.Second, warnings: 1},
+		"default":            {ready: 5 * time.Second, warnings: 1},
 		"longer":             {option: 30 * time.Second, ready: 30 * time.Second, warnings: 1},
 		"off":                {option: -1},
 		"a hook that blocks": {hook: 5 * time.Second, ready: 40 * time.Second},
@@ -89,10 +89,10 @@ func TestMinCopyTime_DelaysReadinessWithoutHoldingASlot(t *testing.T) {
 func TestMinCopyTime_FitsIntoStop(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		c := clustertest.NewCluster(t, 3, func(ck *clusterkit.ClusterKit) any {
-			onOwnCopy(ck, func(string, *clusterkit.Node) {})
+			onOwnCopy(ck, func(string, *clusterkit.Node) { time.Sleep(time.Second) })
 			return nil
 		}, func(_ int, o *clusterkit.Options) {
-			o.Config.PartitionCount, o.Config.ReplicationFactor, o.Storage = 64, 1, clusterkit.StorageVolatile
+			o.Config.PartitionCount, o.Config.ReplicationFactor, o.Storage = 16, 1, clusterkit.StorageVolatile
 		})
 		must(t, c.Stop(1))
 	})
@@ -132,19 +132,22 @@ func TestOnPartitionChange_RegisteredLateMissesNoCopy(t *testing.T) {
 		node          int
 		delay         time.Duration
 		hasTransition bool
+		canary        string // has only OnTransition
 	}{
 		"on a new node":       {node: 3, delay: 20 * time.Second},
 		"on a restarted node": {node: 1, delay: 20 * time.Second},
+		"beside a canary":     {node: 3, delay: 20 * time.Second, canary: nodeID(2)},
 		"after OnTransition":  {node: 3, delay: 3 * time.Second, hasTransition: true},
 	} {
 		t.Run(name, func(t *testing.T) {
 			bubble.Test(t, func(t *testing.T) {
 				isLate := false
 				c := clustertest.NewCluster(t, 3, func(ck *clusterkit.ClusterKit) any {
-					if test.hasTransition {
+					isCanary := ck.GetMyNodeID() == test.canary
+					if test.hasTransition || isCanary {
 						ck.OnTransition(func(context.Context, clusterkit.Transition) error { return nil })
 					}
-					if !isLate {
+					if !isLate && !isCanary {
 						onOwnCopy(ck, func(string, *clusterkit.Node) {})
 					}
 					return nil
@@ -183,4 +186,25 @@ func TestOnPartitionChange_RolloutReplacesItWithOnTransition(t *testing.T) {
 			c.WaitHealthy()
 		}
 	})
+}
+
+func TestOnPartitionChange_NodesThatDifferDoNotBlockALeave(t *testing.T) {
+	for name, test := range map[string]struct{ withHook, replicas int }{
+		"only the leaving node has the hook": {withHook: 1, replicas: 1},
+		"only a new node lacks the hook":     {withHook: 4, replicas: 3},
+	} {
+		t.Run(name, func(t *testing.T) {
+			bubble.Test(t, func(t *testing.T) {
+				c := clustertest.NewCluster(t, 4, func(*clusterkit.ClusterKit) any { return nil },
+					func(_ int, o *clusterkit.Options) { o.Config.ReplicationFactor = test.replicas })
+				for i := range test.withHook {
+					onOwnCopy(c.Node(i), func(string, *clusterkit.Node) {})
+				}
+				c.Restart(4)
+				ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+				defer cancel()
+				must(t, c.Node(0).Leave(ctx))
+			})
+		})
+	}
 }
