@@ -152,6 +152,7 @@ func (a Admin) ResumeRebalancing(ctx context.Context) error {
 
 // Rebalance makes the leader plan moves immediately, although it would rather wait: primary roles rest for a few
 // seconds while nodes join one after the other, and for a minute after a node with jobs or routes has failed.
+// Rebalance also lets a node that was in a crash loop have replicas again.
 // The leader rebalances automatically, so this call only skips such delays.
 func (a Admin) Rebalance(ctx context.Context) error {
 	return a.operator.Operate(ctx)

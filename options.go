@@ -183,7 +183,8 @@ type Config struct {
 	Hash string
 	// HealAfter is how long a node may be down before its replicas are reassigned. A negative value
 	// means never. It only initializes the cluster-wide setting; change that with Admin.Configure.
-	// Default: 60 s.
+	// Default: 60 s, but 2 s after an unannounced failure of a node that has StorageVolatile, or whose only store is
+	// OnPartitionChange. Such a node copies all its partitions even if it returns. An explicit value applies to all.
 	HealAfter time.Duration
 	// MaxVoters is the maximum number of Raft voters. It must be odd and at most 9. Like HealAfter,
 	// it only initializes the cluster-wide setting. Default: 5.

@@ -168,7 +168,8 @@ type NodeIntent = topology.NodeIntent
 //
 // Fields:
 //   - HealAfter time.Duration: how long a node may be down before its replicas are reassigned.
-//     A negative value means never. Default: 60 s.
+//     A negative value means never. Default: 60 s, but 2 s after an unannounced failure of a node with volatile
+//     data or only OnPartitionChange. A snapshot shows that default as zero.
 //   - CopyTimeout time.Duration: how long copying one partition may take. Default: 2 h.
 //   - NodeCopies int: how many partitions one node may receive, and send, concurrently.
 //     Default: 2, and more while each transfer takes less than a second.

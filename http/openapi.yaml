@@ -1022,7 +1022,7 @@ components:
     Settings:
       type: object
       properties:
-        heal_after_seconds: {type: number, description: "How long a node may be down before its replicas are rebuilt on other nodes; negative means never"}
+        heal_after_seconds: {type: number, description: "How long a node may be down before its replicas are rebuilt on other nodes; negative means never. It is absent unless it was set. The default is 60, or 2 after a failure of a node with volatile data or only OnPartitionChange"}
         copy_timeout_seconds: {type: number, description: The timeout for copying one partition}
         node_copies: {type: integer, description: "The limit on concurrent copies to a node, and on those from a node"}
         cluster_copies: {type: integer, description: Percentage of the partitions that may be copying concurrently}

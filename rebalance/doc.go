@@ -53,6 +53,8 @@
 //
 // # Exceptions
 //
+// If a node would have to copy all its data after a restart, healing starts after 2 s by default. See healing.go.
+//
 // A pause stops every priority below handover. But a pause after a mass failure still ends
 // outages immediately, and heals partitions that have a single live replica after HealAfter.
 //

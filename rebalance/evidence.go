@@ -157,13 +157,17 @@ func recordFlaps(before, next Memory, t *topology.Topology, now time.Duration) {
 			announced[f.Incarnation] = true
 		}
 	}
-	for f := range before {
+	for f, since := range before {
 		if _, holds := next[f]; holds || f.Kind != factActive || announced[f.Incarnation] {
 			continue
 		}
 		n := t.NodeByUUID(f.Incarnation.UUID)
-		if n != nil && (n.State != topology.NodeDown || (n.Reason != topology.DownStopped && n.RestartTTL == 0)) {
-			next[fact{Kind: factFlap, Incarnation: Incarnation{UUID: n.UUID}, Session: f.Session}] = now
+		if n == nil || isPlannedStop(n) {
+			continue
+		}
+		next[fact{Kind: factFlap, Incarnation: Incarnation{UUID: n.UUID}, Session: f.Session}] = now
+		if copiesAllOnReturn(n) {
+			countFailure(next, n.ID, now-since, now)
 		}
 	}
 }

@@ -179,13 +179,5 @@ func recordRetention(in *Input, n *topology.Node, retired bool) time.Duration {
 	case in.Settings.HealAfter < 0:
 		return max(topology.Settings{}.WithDefaults().HealAfter, n.RestartTTL)
 	}
-	return healDelay(in, n)
-}
-
-// healDelay returns how long a down node keeps its replicas. A negative value means forever.
-func healDelay(in *Input, n *topology.Node) time.Duration {
-	if in.Settings.HealAfter < 0 {
-		return in.Settings.HealAfter
-	}
-	return max(in.Settings.HealAfter, n.RestartTTL)
+	return timeToReturn(in, n)
 }

@@ -67,6 +67,9 @@ type Input struct {
 
 	limits copyLimits      // derived from Settings and Memory by Plan
 	urgent map[int]urgency // by partition; derived by Plan
+
+	mayHealEarly bool            // whether Settings.HealAfter was unset; derived by Plan
+	crashLooping map[string]bool // by node ID; derived by Plan
 }
 
 type (
@@ -85,6 +88,8 @@ type Output struct {
 	// GossipUnreachable lists nodes that gossip reports dead but that still renew their leases. The likely
 	// cause is blocked UDP traffic, so the planner takes no action.
 	GossipUnreachable []*topology.Node
+	// CrashLooping has the IDs of the nodes that get no replicas because they keep failing.
+	CrashLooping map[string]bool
 	// AwaitingApply is true while moves wait for Input.Applied to advance.
 	AwaitingApply bool
 	// Wait is the time until the next deadline that can change the plan, or 0 if there is none.
@@ -117,6 +122,9 @@ const (
 	factActive
 	// factFlap: the node failed without an announcement. Session is the log index of its last activation.
 	factFlap
+	// factFailures: the node with the ID in Label has last failed at this time, and Session times in a row. Duration is
+	// its longest run between those failures. See healing.go.
+	factFailures
 	// factRestart: the node has announced a restart but is still active. Session is the announced duration.
 	factRestart
 	// factPause: moves are paused. Session identifies the pause.
@@ -253,7 +261,7 @@ func Observe(m Memory, t *topology.Topology, now time.Duration) Memory {
 		}
 	}
 	for f, since := range m {
-		if f.Kind == factFlap && now-since < flapWindow {
+		if (f.Kind == factFlap && now-since < flapWindow) || (f.Kind == factFailures && now-since < crashLoopGap) {
 			next[f] = since
 		}
 	}

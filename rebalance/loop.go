@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"log/slog"
+	"maps"
 	"slices"
 	"sync"
 	"sync/atomic"
@@ -131,6 +132,9 @@ func (l *Loop) reconcile(ctx context.Context) time.Duration {
 		members := l.config.Members()
 		now := time.Since(l.start) + time.Duration(l.advanced.Load())
 		l.memory = Observe(l.memory, t, now)
+		if skipDelays {
+			maps.DeleteFunc(l.memory, func(f fact, _ time.Duration) bool { return f.Kind == factFailures })
+		}
 		in := Input{
 			Topology:   t,
 			Members:    members,
@@ -236,6 +240,10 @@ func (l *Loop) logProblems(t *topology.Topology, out Output) {
 		warn(time.Hour, n.Process(), "gossip reports a node as dead, but it renews its lease: is UDP blocked?",
 			"node", n.ID, "gossip_addr", n.GossipAddr)
 	}
+	for id := range out.CrashLooping {
+		warn(time.Hour, id, "node keeps failing, and gets no replicas until it stays up; "+
+			"after a repair, run clusterkit rebalance", "node", id)
+	}
 	for _, c := range out.Conflicts {
 		// Too few nodes are normal while a cluster forms, and the health report already shows them.
 		if c.Kind != placement.TooFewNodes && c.Kind != placement.ReplicasUneven {
@@ -263,7 +271,8 @@ func (l *Loop) activeLeases(t *topology.Topology) map[Incarnation]Lease {
 	return out
 }
 
-// PlanNow triggers a reconciliation with Input.SkipDelays. It does not block and is safe for concurrent use.
+// PlanNow triggers a reconciliation with Input.SkipDelays, and forgets all crash loops.
+// It does not block and is safe for concurrent use.
 func (l *Loop) PlanNow() {
 	l.skipDelays.Store(true)
 	wakeup.Signal(l.replan)

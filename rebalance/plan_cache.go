@@ -44,7 +44,7 @@ func (c *planCache) isValid(in *Input) bool {
 func isSteadyState(m Memory) bool {
 	for f := range m {
 		switch f.Kind {
-		case factLeading, factActive, factJoined, factDeclared, factFastCopies, factCooldown, factPhase:
+		case factLeading, factActive, factJoined, factDeclared, factFastCopies, factCooldown, factPhase, factFailures:
 		default:
 			return false
 		}

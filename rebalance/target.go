@@ -26,7 +26,7 @@ type placementModel struct {
 	singletonHosts map[int]int32
 }
 
-// mayKeepReplicas reports whether a node is active and not draining, or is down but expected to return.
+// mayKeepReplicas reports whether a node is active and not draining, or is down but not yet due for healing.
 func mayKeepReplicas(in *Input, n *topology.Node) bool {
 	if n.State == topology.NodeActive {
 		return n.InService()
@@ -51,7 +51,8 @@ func newPlacementModel(in *Input) *placementModel {
 		m.index[n.ID] = int32(len(m.nodes)) //#nosec G115 -- at most topology.MaxNodes
 		m.nodes = append(m.nodes, n)
 		m.problem.Nodes = append(m.problem.Nodes, placement.Node{
-			Key: n.ID, Zone: n.Zone, Weight: n.Weight, Cordoned: missesWrites || slow[n.ID] || !fsm.AcceptsReplicas(n),
+			Key: n.ID, Zone: n.Zone, Weight: n.Weight,
+			Cordoned: missesWrites || slow[n.ID] || in.crashLooping[n.ID] || !fsm.AcceptsReplicas(n),
 		})
 	}
 	m.problem.ReplicationFactor = t.Config.ReplicationFactor
@@ -230,8 +231,9 @@ func planNewMoves(in *Input, out *Output) []fsm.Command {
 		return cmds
 	}
 	for _, n := range in.Topology.Nodes {
-		if delay := healDelay(in, n); n.State == topology.NodeDown && delay > 0 {
-			out.replanAfter(delay - in.age(downFact(n)))
+		if in.isExpectedBack(n) {
+			out.replanAfter(healDelay(in, n) - in.age(downFact(n)))
+			out.replanAfter(timeToReturn(in, n) - in.age(downFact(n)))
 		}
 	}
 	model := newPlacementModel(in)

@@ -22,7 +22,7 @@ func shouldStartEmpty(in *Input, p *topology.Partition, members map[string]fsm.M
 // return. If its replica is in-sync, giving up discards acknowledged writes, which requires AllowUncleanPromotion.
 func awaitsReturn(in *Input, r *topology.Replica, members map[string]fsm.Member, out *Output) bool {
 	n := in.Topology.Node(r.Node)
-	delay := healDelay(in, n)
+	delay := timeToReturn(in, n)
 	switch {
 	case n.Storage == topology.StorageNone, hasExited(n, members[n.UUID]):
 		delay = promotionDelay

@@ -27,7 +27,6 @@ func TestVolatile_LostPartitionStartsEmpty(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			sim := newSimCluster(t, 2, 1, 2)
 			sim.topo.Config.AllowUncleanPromotion = test.unclean
-			sim.settings.HealAfter = healAfter
 			if !test.durable {
 				sim.setStorage(topology.StorageVolatile, 1)
 			}
@@ -98,7 +97,6 @@ func TestVolatile_LostPartitionTakesNoSpace(t *testing.T) {
 func TestVolatile_EmptyReplicaWaitsForASilentOneWithOlderData(t *testing.T) {
 	t.Parallel()
 	sim := newBalancedCluster(t, 1, 2, 2)
-	sim.settings.HealAfter = time.Minute
 	sim.setStorage(topology.StorageVolatile, 0, 1)
 	silent := sim.topo.Node(nodeID(1))
 	sim.apply(fsm.FailNode{Node: silent.ID, UUID: silent.UUID, Incarnation: 1, Reason: topology.DownSilence})

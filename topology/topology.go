@@ -21,7 +21,8 @@ type Topology struct {
 	Config Config
 	// Hash names the algorithm that maps keys to partitions. Package ring implements it.
 	Hash string
-	// Settings holds the settings that are in effect, including the defaults.
+	// Settings holds the settings that are in effect, including the defaults. Only HealAfter is zero unless it was
+	// set, because its default depends on the node that has failed.
 	Settings Settings
 	// Nodes is sorted by ID.
 	Nodes []*Node

@@ -26,7 +26,7 @@ var formCommand = command.Command{
 		flags.AtLeast("joins", 0)
 		rounds := flags.Int("rounds", 1, "number of clusters")
 		kill := flags.Bool("kill", false, "with -system plain, kill a node at the end, and wait until it is replaced")
-		healAfter := flags.Duration("heal-after", 0, "HealAfter for -kill; 0 keeps the default of a minute")
+		healAfter := flags.Duration("heal-after", 0, "HealAfter for -kill; 0 keeps the default")
 		return func(ctx context.Context, env *command.Env) (err error) {
 			if *kill && (chosen.Name != system.Plain.Name || spec.Nodes < 4) {
 				return errors.New("-kill needs the hook and a spare node: use -system plain, and 4 or more -nodes")
@@ -48,7 +48,7 @@ var formCommand = command.Command{
 				})
 			}
 			if *kill {
-				env.Report.Note("After a kill, OnPartitionChange waits for HealAfter, because the node may return.")
+				env.Report.Note("After a kill, OnPartitionChange waits for 2 s by default, because the node may restart.")
 			}
 			if err == nil && *joins > 0 {
 				env.Report.AddPercentile(chosen.Name, "join", 99, 3)

@@ -12,7 +12,7 @@ import (
 )
 
 // measureHealing kills a node of system.Plain permanently, and reports how the others replace it. With a healAfter
-// 0, of 0, the cluster keeps its default.
+// of 0, the cluster keeps its default.
 func measureHealing(ctx context.Context, t *command.Trial, healAfter time.Duration) error {
 	ctx, cancel := context.WithTimeout(ctx, healAfter+command.RecoveryTimeout)
 	defer cancel()
@@ -30,7 +30,7 @@ func measureHealing(ctx context.Context, t *command.Trial, healAfter time.Durati
 	}
 	_, replicas := cluster.Loads(doc)
 	victim := t.Nodes()[1]
-	t.Logf("killing %s, and waiting for HealAfter", victim.ID)
+	t.Logf("killing %s, and waiting for its replacement", victim.ID)
 	start := time.Now()
 	delays, err := timeKill(ctx, t, victim)
 	if err != nil {

@@ -389,7 +389,7 @@ func describeKeptSettings(cluster, backup topology.Settings) []string {
 	compare("replication-factor", cluster.ReplicationFactor, backup.ReplicationFactor)
 	compare("min-in-sync-replicas", cluster.MinInSyncReplicas, backup.MinInSyncReplicas)
 	compare("max-voters", cluster.MaxVoters, backup.MaxVoters)
-	compare("heal-after", cluster.HealAfter, backup.HealAfter)
+	compare("heal-after", describeHealAfter(cluster), describeHealAfter(backup))
 	return notes
 }
 

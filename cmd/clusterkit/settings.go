@@ -16,7 +16,7 @@ type settingsCmd struct {
 	apiClient
 	outputFlags
 	waitFlags
-	HealAfter     time.Duration `placeholder:"60s" help:"How long a node may be down before its replicas are reassigned. -1s disables reassignment."`
+	HealAfter     time.Duration `placeholder:"60s" help:"How long a node may be down before its replicas are reassigned. If unset, 60s, or 2s after a failure of a node with volatile data or only OnPartitionChange. -1s disables reassignment."`
 	CopyTimeout   time.Duration `placeholder:"2h" help:"How long copying one partition may take before another node is chosen."`
 	NodeCopies    int           `placeholder:"2" help:"Number of partition copies that a node may receive, and may serve, concurrently."`
 	ClusterCopies int           `placeholder:"100" help:"Percentage of partitions that may be copied concurrently."`
@@ -65,7 +65,7 @@ func (c *settingsCmd) Run(e *env) error {
 	}
 	settings := doc.Settings()
 	w := tabwriter.NewWriter(e.stdout, 0, 0, columnGap, ' ', 0)
-	safePrintf(w, "heal-after\t%v\n", settings.HealAfter)
+	safePrintf(w, "heal-after\t%s\n", describeHealAfter(settings))
 	safePrintf(w, "copy-timeout\t%v\n", settings.CopyTimeout)
 	safePrintf(w, "node-copies\t%d\n", settings.NodeCopies)
 	safePrintf(w, "cluster-copies\t%d %%\n", settings.ClusterCopies)
@@ -74,6 +74,14 @@ func (c *settingsCmd) Run(e *env) error {
 	safePrintf(w, "min-in-sync-replicas\t%d\n", settings.MinInSyncReplicas)
 	safePrintf(w, "balance-by\t%s\n", settings.BalanceBy)
 	return w.Flush()
+}
+
+// describeHealAfter formats HealAfter, whose default depends on the node that has failed.
+func describeHealAfter(s topology.Settings) string {
+	if s.HealAfter == 0 {
+		return "default (1m0s, or 2s with volatile data or only OnPartitionChange)"
+	}
+	return s.HealAfter.String()
 }
 
 // moveProgress reports how many moves are planned or in progress. It fetches the planned moves

@@ -25,12 +25,13 @@ func TestSettings_AppliesFlagsAndPrintsResult(t *testing.T) {
 			_, _ = w.Write([]byte("{}"))
 			return
 		}
-		_ = json.NewEncoder(w).Encode(api.NewSettingsDocument(stored.WithDefaults()))
+		_ = json.NewEncoder(w).Encode(api.NewSettingsDocument(stored))
 	}))
 	defer node.Close()
 	addr := strings.TrimPrefix(node.URL, "http://")
 	for _, tc := range [][2]string{
-		{"", "heal-after            1m0s"}, {"--heal-after=10m --max-voters=3", "max-voters            3"},
+		{"", "heal-after            default (1m0s, or 2s"}, {"--heal-after=60s", "heal-after            1m0s"},
+		{"--heal-after=10m --max-voters=3", "max-voters            3"},
 		{"--min-in-sync-replicas=1", "min-in-sync-replicas  1"},
 		{"--min-in-sync-replicas=-1", "min-in-sync-replicas  -1"}, // The fake node echoes the request.
 	} {

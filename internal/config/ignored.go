@@ -46,8 +46,12 @@ func (c *Config) IgnoredOptions(t *topology.Topology, leader Leader) []IgnoredOp
 	if leader.IsSelf {
 		settings = settings.Or(c.Settings) // The leader is about to commit the settings that are not set yet.
 	}
+	if c.HealAfter != 0 && settings.HealAfter == 0 { // No value has the effect of the default, not even 60 s.
+		list = append(list, IgnoredOption{"Config.HealAfter", c.HealAfter.String(), "default", setting})
+	} else {
+		addIfIgnored(&list, "Config.HealAfter", c.HealAfter, settings.HealAfter, setting)
+	}
 	settings = settings.WithDefaults()
-	addIfIgnored(&list, "Config.HealAfter", c.HealAfter, settings.HealAfter, setting)
 	addIfIgnored(&list, "Config.MaxVoters", c.MaxVoters, settings.MaxVoters, setting)
 	addIfIgnored(&list, "Config.BalanceBy", c.BalanceBy, settings.BalanceBy, setting)
 

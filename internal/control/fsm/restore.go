@@ -17,8 +17,8 @@ func RestoreSettings(t *topology.Topology, backup topology.Settings) Configure {
 		ClusterCopies: ifDifferent(backup.ClusterCopies, current.ClusterCopies),
 		BalanceBy:     ifDifferent(backup.BalanceBy, current.BalanceBy),
 	}
-	if backup.HealAfter > 0 && (t.Settings.HealAfter == 0 || backup.HealAfter < current.HealAfter) {
-		restored.HealAfter = ifDifferent(backup.HealAfter, current.HealAfter)
+	if backup.HealAfter > 0 && (current.HealAfter == 0 || backup.HealAfter < current.HealAfter) {
+		restored.HealAfter = backup.HealAfter
 	}
 	if backup.MaxVoters > current.MaxVoters {
 		restored.MaxVoters = backup.MaxVoters

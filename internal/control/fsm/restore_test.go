@@ -69,6 +69,7 @@ func TestRestoreSettings_NeitherWeakensNorBlocksTheCluster(t *testing.T) {
 	replicas := func(factor, minimum int) settings {
 		return settings{ReplicationFactor: factor, MinInSyncReplicas: minimum}
 	}
+	aMinute := settings{HealAfter: time.Minute}
 	tuned := settings{HealAfter: time.Hour, CopyTimeout: math.MaxInt64, NodeCopies: 7, MaxVoters: 7}
 	for name, test := range map[string]struct {
 		nodes, factor     int
@@ -83,7 +84,9 @@ func TestRestoreSettings_NeitherWeakensNorBlocksTheCluster(t *testing.T) {
 		"higher factor":           {nodes: 3, factor: 2, backup: replicas(3, 2), want: replicas(3, 0)},
 		"higher minimum":          {nodes: 3, factor: 3, backup: replicas(3, 3), want: replicas(0, 3)},
 		"one voter, no healing":   {nodes: 3, factor: 3, backup: settings{MaxVoters: 1, HealAfter: -time.Second}},
-		"slower healing":          {nodes: 3, factor: 3, own: settings{HealAfter: time.Second}},
+		"slower healing":          {nodes: 3, factor: 3, own: settings{HealAfter: time.Second}, backup: aMinute},
+		"explicit minute":         {nodes: 3, factor: 3, backup: aMinute, want: aMinute},
+		"default healing":         {nodes: 3, factor: 3, own: settings{HealAfter: time.Hour}},
 		"tuning":                  {nodes: 1, factor: 3, backup: tuned, want: tuned},
 	} {
 		p := &topology.Partition{}
@@ -95,7 +98,9 @@ func TestRestoreSettings_NeitherWeakensNorBlocksTheCluster(t *testing.T) {
 				p.Replicas = append(p.Replicas, topology.Replica{Node: fmt.Sprint(i), State: topology.ReplicaInSync})
 			}
 		}
-		got := RestoreSettings(target, api.NewSettingsDocument(test.backup.WithDefaults()).Settings()).Settings
+		source := &topology.Topology{Settings: test.backup}
+		source.Config.ReplicationFactor = test.backup.ReplicationFactor
+		got := RestoreSettings(target, api.NewSettingsDocument(source.EffectiveSettings()).Settings()).Settings
 		if got != test.want {
 			t.Errorf("%s: got %+v, want %+v", name, got, test.want)
 		}

@@ -79,10 +79,11 @@ func (t *Topology) BelowMinInSync() int {
 }
 
 // EffectiveSettings returns the settings that are in effect, including the defaults and the replication factor.
-// MinInSyncReplicas is the highest of any partition.
+// MinInSyncReplicas is the highest of any partition. HealAfter stays zero unless it is set, because no single value
+// has the effect of its default.
 func (t *Topology) EffectiveSettings() Settings {
 	s := t.Settings.WithDefaults()
-	s.ReplicationFactor = t.Config.ReplicationFactor
+	s.HealAfter, s.ReplicationFactor = t.Settings.HealAfter, t.Config.ReplicationFactor
 	anyHasReached := slices.ContainsFunc(t.Partitions, func(p *Partition) bool { return p.ReachedThreeReplicas })
 	s.MinInSyncReplicas = t.MinInSyncReplicas(&Partition{ReachedThreeReplicas: anyHasReached})
 	return s

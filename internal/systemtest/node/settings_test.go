@@ -92,7 +92,7 @@ func TestSettings_LogsIgnoredOptions(t *testing.T) {
 		var log strings.Builder
 		c.configure = func(o *clusterkit.Options) {
 			o.Logger = slog.New(slog.NewTextHandler(&log, nil))
-			o.Config = &clusterkit.Config{HealAfter: time.Hour, ReplicationFactor: 5}
+			o.Config = &clusterkit.Config{HealAfter: time.Minute, ReplicationFactor: 5}
 			o.Failover.MinLease = time.Second
 		}
 		second := c.add()
@@ -102,7 +102,7 @@ func TestSettings_LogsIgnoredOptions(t *testing.T) {
 		}
 		for _, want := range []string{
 			"option=Config.ReplicationFactor asked_for=5 cluster=3",
-			"option=Config.HealAfter asked_for=1h0m0s cluster=1m0s",
+			"option=Config.HealAfter asked_for=1m0s cluster=default",
 			"option=Failover.MinLease asked_for=1s cluster=400ms",
 		} {
 			if !strings.Contains(log.String(), want) {
