@@ -220,7 +220,7 @@ func TestPage_ShowsVersions(t *testing.T) {
 	browser := newChromium(t)
 	pageURL, _ := serveDashboard(t, newTestHandler(newUpgradedNode()))
 	page := browser.open(pageURL)
-	page.await(shows("#cluster-version", "4, ready for 5") + " && " + shows("#nodes tr", "0.2.0 (4–5)"))
+	page.await(shows("#cluster-version", "5, ready for 6") + " && " + shows("#nodes tr", "0.2.0 (5–6)"))
 }
 
 // checkFits fails the test if the page or one of its elements is wider than its space.

@@ -208,6 +208,9 @@ func (h *history) randomCommand() Command {
 	if h.pick(5) == 0 {
 		return h.randomAck(p, node, session, []AckStep{AckFailed, AckPostponed}[h.pick(2)])
 	}
+	if h.pick(5) == 0 {
+		return h.randomAck(p, node, session, AckHookReturned)
+	}
 	return h.randomAck(p, node, session, AckCopied)
 }
 
@@ -510,7 +513,9 @@ func checkPrimaryCounts(t *topology.Topology, index uint64, e Entry) error {
 func checkRecoveriesAreRecorded(before, after *topology.Topology) error {
 	for _, next := range after.Nodes {
 		prev := before.Node(next.ID)
-		if prev == nil || prev.StateIndex != next.StateIndex {
+		// A node can fail and register within one entry, and so at one index.
+		if prev == nil || prev.StateIndex != next.StateIndex || prev.State != next.State ||
+			prev.Process() != next.Process() {
 			continue
 		}
 		want := prev.RecoveredIndex

@@ -100,15 +100,15 @@ func TestReplica_NextIntegrity(t *testing.T) {
 	}
 }
 
-// allReplicas returns every combination of a state, an integrity and the five observations.
+// allReplicas returns every combination of a state, an integrity and the six observations.
 func allReplicas() (replicas []Replica) {
 	for state := ReplicaLearner; state <= ReplicaLagging; state++ {
 		for integrity := range IntegrityRebuildDamaged + 1 {
-			for bits := range 32 {
+			for bits := range 64 {
 				replicas = append(replicas, Replica{
 					State: state, Integrity: integrity, Session: 1, EvictedAt: 2,
 					Missed: bits&1 != 0, FallingBehind: bits&2 != 0, Partial: bits&4 != 0, UpToDate: bits&8 != 0,
-					Emptied: bits&16 != 0,
+					Emptied: bits&16 != 0, HookReturned: bits&32 != 0,
 				})
 			}
 		}
@@ -119,8 +119,8 @@ func allReplicas() (replicas []Replica) {
 func TestReplica_NextKeepsEveryValidReplicaValid(t *testing.T) {
 	t.Parallel()
 	valid := slices.DeleteFunc(allReplicas(), func(r Replica) bool { return r.Validate() != nil })
-	if len(valid) != 207 {
-		t.Errorf("%d of %d combinations are valid, want 207", len(valid), len(allReplicas()))
+	if len(valid) != 303 {
+		t.Errorf("%d of %d combinations are valid, want 303", len(valid), len(allReplicas()))
 	}
 	for _, before := range valid {
 		for event := range EventStoreReplaced + 2 { // including two that do not exist
@@ -130,6 +130,8 @@ func TestReplica_NextKeepsEveryValidReplicaValid(t *testing.T) {
 				t.Errorf("after event %d, %+v %v", event, before, err)
 			case !ok && after != before:
 				t.Errorf("the rejected event %d has changed %+v to %+v", event, before, after)
+			case after.HookReturned && after.Session != before.Session:
+				t.Errorf("event %d has carried HookReturned of %+v into a new session", event, before)
 			case after.LogSession() < before.LogSession() && after.Session != 3:
 				t.Errorf("event %d has revived an earlier session of %+v", event, before)
 			}
