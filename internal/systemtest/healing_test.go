@@ -1,7 +1,10 @@
 package systemtest
 
 import (
+	"net/http"
+	"net/http/httptest"
 	"slices"
+	"strings"
 	"sync/atomic"
 	"testing"
 	"time"
@@ -42,6 +45,13 @@ func (c hookOnlyCluster) replicasOn(node int) int {
 	return c.Node(0).Snapshot().Loads()[nodeID(node)].Replicas
 }
 
+func (c hookOnlyCluster) isLeader(t *testing.T, node int) bool {
+	response := httptest.NewRecorder()
+	request := httptest.NewRequestWithContext(t.Context(), http.MethodGet, "http://localhost/consensus/leader", nil)
+	c.Node(node).Handler().ServeHTTP(response, request)
+	return strings.Contains(response.Body.String(), `"leader_id":"`+nodeID(node)+`"`)
+}
+
 func TestHealEarly_HookFiresOnEveryNode(t *testing.T) {
 	t.Parallel()
 	for name, killsLeader := range map[string]bool{"leader": true, "follower": false} {
@@ -50,7 +60,7 @@ func TestHealEarly_HookFiresOnEveryNode(t *testing.T) {
 				c := newHookOnlyCluster(t, 4)
 				// Writing back the settings must not turn the default into an explicit value.
 				must(t, c.Node(0).Admin().Configure(t.Context(), c.Node(0).Snapshot().Settings))
-				victim := slices.IndexFunc(c.Running(), func(i int) bool { return c.Node(i).IsLeader() == killsLeader })
+				victim := slices.IndexFunc(c.Running(), func(i int) bool { return c.isLeader(t, i) == killsLeader })
 				if calls := c.callsAfter(func() { c.Kill(victim) }, 2700*time.Millisecond); slices.Contains(calls, 0) {
 					t.Errorf("got %v calls, want some on every node", calls)
 				}
@@ -75,7 +85,7 @@ func TestHealEarly_OtherWaitsKeepTheirEffect(t *testing.T) {
 			c.Kill(3)
 		}},
 		"announced restart": {event: func(t *testing.T, c hookOnlyCluster) {
-			must(t, c.Node(0).Admin().ExpectRestart(t.Context(), nodeID(3), time.Minute))
+			must(t, c.Node(3).PrepareRestart(t.Context(), time.Minute))
 			c.Kill(3)
 		}},
 		"mass failure": {event: func(t *testing.T, c hookOnlyCluster) {
