@@ -51,15 +51,15 @@ func (sim *simCluster) partitionsOn(i int) (partitions []int) {
 
 func TestHealDelay_DependsOnTheStore(t *testing.T) {
 	t.Parallel()
-	const hook, early = topology.HookPartitionChange, 2 * time.Second
+	const hook, volatile, early = topology.HookPartitionChange, topology.StorageVolatile, 2 * time.Second
 	tables := []string{topology.TableStore}
 	for name, test := range map[string]struct {
 		program topology.Node
 		want    time.Duration
 	}{
 		"only OnPartitionChange": {topology.Node{Hooks: hook}, early},
-		"volatile store":         {topology.Node{Hooks: topology.HookTransition, Storage: topology.StorageVolatile}, early},
-		"volatile tables":        {topology.Node{Stores: tables, Storage: topology.StorageVolatile}, early},
+		"volatile store":         {topology.Node{Hooks: topology.HookTransition, Storage: volatile}, early},
+		"volatile tables":        {topology.Node{Stores: tables, Storage: volatile}, early},
 		"also OnTransition":      {topology.Node{Hooks: hook | topology.HookTransition}, time.Minute},
 		"also OnPosition":        {topology.Node{Hooks: hook | topology.HookPosition}, time.Minute},
 		"also tables":            {topology.Node{Hooks: hook, Stores: tables}, time.Minute},

@@ -97,7 +97,9 @@ func TestHealEarly_OtherWaitsKeepTheirEffect(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			bubble.Test(t, func(t *testing.T) {
-				c := newHookOnlyCluster(t, 5, func(_ int, o *clusterkit.Options) { o.Config.HealAfter = test.healAfter })
+				c := newHookOnlyCluster(t, 5, func(_ int, o *clusterkit.Options) {
+					o.Config.HealAfter = test.healAfter
+				})
 				early := c.callsAfter(func() { test.event(t, c) }, 55*time.Second)
 				if late := c.callsAfter(func() {}, 10*time.Second); slices.Max(early) > 0 || slices.Contains(late, 0) {
 					t.Errorf("got %v calls in 55 s and %v in the next 10 s, want only the latter", early, late)

@@ -190,6 +190,9 @@ func (c ResetReplica) apply(d *draft) Outcome {
 	if r == nil || r.State != topology.ReplicaOut {
 		return conflict("the replica is not out")
 	}
+	if n := d.next.Node(c.Node); n.HasOwnStore() && n.Impairment == topology.ImpairmentStoreDown {
+		return conflict("the node's store is down: start it first") // takeOutDownStores would undo the reset.
+	}
 	p = d.mutablePartition(c.Partition)
 	d.advanceReplica(p.Replica(c.Node), topology.EventCopyStarted)
 	return changed()

@@ -589,6 +589,13 @@ func (h *history) checkCommandGuarantees(before, after *topology.Topology, c Com
 		default:
 			// A planned move must add a replica before it removes one.
 			activeBefore, activeAfter := activeInSync(before, prev), activeInSync(after, next)
+			if report, ok := c.(ReportImpairment); ok && report.Impairment == topology.ImpairmentStoreDown {
+				r := prev.Replica(report.Node)
+				wasInSync := r != nil && r.State == topology.ReplicaInSync
+				if wasInSync && !before.MustStayInSync(prev, r) && activeBefore > 1 {
+					activeBefore-- // A store that goes down is a failure, which may cost its own replica.
+				}
+			}
 			if activeAfter < min(activeBefore, wantMinInSync(before, prev)) {
 				return fmt.Errorf("%s: a planned step lowers the in-sync replicas from %d to %d",
 					prev.ID, activeBefore, activeAfter)
@@ -698,7 +705,7 @@ func checkFailoverAgainstModel(before, after *topology.Topology, failedNode stri
 			var lowestLoad *big.Rat
 			for k := range p.Replicas {
 				r := p.Replicas[(k+i)%len(p.Replicas)]
-				if r.Node == failedNode || r.State != topology.ReplicaInSync || !before.Active(r.Node) {
+				if r.Node == failedNode || r.State != topology.ReplicaInSync || !before.Node(r.Node).Electable() {
 					continue
 				}
 				load := big.NewRat(primaries[r.Node]+1, int64(before.Node(r.Node).Weight))

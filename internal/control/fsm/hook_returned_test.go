@@ -21,7 +21,8 @@ func TestHookReturned_IsFencedAndEndsWithTheSession(t *testing.T) {
 			check := func(what string, cmd Command, wantChange, wantFlag bool) {
 				t.Helper()
 				outcome := c.apply(cmd)
-				if r := c.topo.Partitions[0].Replica("n1"); outcome.Changed() != wantChange || r.HookReturned != wantFlag {
+				r := c.topo.Partitions[0].Replica("n1")
+				if outcome.Changed() != wantChange || r.HookReturned != wantFlag {
 					t.Fatalf("%s: got %+v and %+v, want change %t and flag %t", what, outcome, r, wantChange, wantFlag)
 				}
 			}
