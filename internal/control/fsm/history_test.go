@@ -208,6 +208,9 @@ func (h *history) randomCommand() Command {
 	if h.pick(5) == 0 {
 		return h.randomAck(p, node, session, []AckStep{AckFailed, AckPostponed}[h.pick(2)])
 	}
+	if h.pick(5) == 0 {
+		return h.randomAck(p, node, session, AckHookReturned)
+	}
 	return h.randomAck(p, node, session, AckCopied)
 }
 
@@ -510,7 +513,9 @@ func checkPrimaryCounts(t *topology.Topology, index uint64, e Entry) error {
 func checkRecoveriesAreRecorded(before, after *topology.Topology) error {
 	for _, next := range after.Nodes {
 		prev := before.Node(next.ID)
-		if prev == nil || prev.StateIndex != next.StateIndex {
+		// A node can fail and register within one entry, and so at one index.
+		if prev == nil || prev.StateIndex != next.StateIndex || prev.State != next.State ||
+			prev.Process() != next.Process() {
 			continue
 		}
 		want := prev.RecoveredIndex
@@ -584,6 +589,13 @@ func (h *history) checkCommandGuarantees(before, after *topology.Topology, c Com
 		default:
 			// A planned move must add a replica before it removes one.
 			activeBefore, activeAfter := activeInSync(before, prev), activeInSync(after, next)
+			if report, ok := c.(ReportImpairment); ok && report.Impairment == topology.ImpairmentStoreDown {
+				r := prev.Replica(report.Node)
+				wasInSync := r != nil && r.State == topology.ReplicaInSync
+				if wasInSync && !before.MustStayInSync(prev, r) && activeBefore > 1 {
+					activeBefore-- // A store that goes down is a failure, which may cost its own replica.
+				}
+			}
 			if activeAfter < min(activeBefore, wantMinInSync(before, prev)) {
 				return fmt.Errorf("%s: a planned step lowers the in-sync replicas from %d to %d",
 					prev.ID, activeBefore, activeAfter)
@@ -693,7 +705,7 @@ func checkFailoverAgainstModel(before, after *topology.Topology, failedNode stri
 			var lowestLoad *big.Rat
 			for k := range p.Replicas {
 				r := p.Replicas[(k+i)%len(p.Replicas)]
-				if r.Node == failedNode || r.State != topology.ReplicaInSync || !before.Active(r.Node) {
+				if r.Node == failedNode || r.State != topology.ReplicaInSync || !before.Node(r.Node).Electable() {
 					continue
 				}
 				load := big.NewRat(primaries[r.Node]+1, int64(before.Node(r.Node).Weight))
