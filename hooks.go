@@ -9,7 +9,8 @@ import (
 
 // OnPartitionChange registers a hook that is called when the node copyTo must copy a partition.
 // copyFrom is an in-sync replica on an active node, or nil if there is none. The hook runs on every
-// node, and most applications act only if copyTo is their own node.
+// node, and most applications act only if copyTo is their own node. After a crash, it runs when
+// healing starts: two seconds later if this hook is the only store; see Config.HealAfter.
 //
 // The hook may block. Finish the copy before you return, and set Options.MinCopyTime to -1. By default
 // the node allows for a copy in a goroutine: the replica becomes in-sync no sooner than 5 s after the call.

@@ -78,7 +78,7 @@ func (d *Dispatcher) registeredHooks() (kinds topology.HookSet) {
 }
 
 // needsCopyHook reports whether a node without hooks must not complete a copy, because all nodes with data have
-// one. A canary that adds a hook thus holds up no other node. A program may also move on to tables, or give up its
+// one. A canary that adds a hook thus blocks no other node. A program may also move on to tables, or give up its
 // store once an operator drains all those nodes. See Topology.CanHold for nodes that will never have a store.
 func needsCopyHook(t *topology.Topology, self *topology.Node) bool {
 	storeStays := false

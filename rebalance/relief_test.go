@@ -239,32 +239,27 @@ func TestJoin_RolesWaitOnlyInASeries(t *testing.T) {
 	}
 }
 
+// A node waits for its hooks by itself; see TestOnPartitionChange_RegisteredLateMissesNoCopy.
 func TestJoin_WaitsUntilTheNodeDeclaresAsMuchAsTheOthers(t *testing.T) {
 	t.Parallel()
-	for name, declare := range map[string]func(sim *simCluster, i int){
-		"a store": func(sim *simCluster, i int) { sim.setStorage(topology.StorageDurable, i) },
-		"a job": func(sim *simCluster, i int) {
-			sim.editNode(i, func(n *topology.Node) { n.Workloads = []topology.Workload{importJob} })
-		},
-	} {
-		for _, declaresIt := range []bool{true, false} {
-			sim := newBalancedCluster(t, 16, 3, 3)
-			for i := range 3 {
-				declare(sim, i)
-			}
-			sim.join(3)
-			sim.converge()
-			if l := sim.load(3); l.Replicas > 0 {
-				t.Errorf("a node that has yet to declare %s holds %+v", name, l)
-			}
-			if declaresIt {
-				declare(sim, 3)
-			} else {
-				sim.advance(sim.plan().Wait)
-			}
-			sim.converge()
-			sim.checkHealthy(t, name)
+	declareJob := func(n *topology.Node) { n.Workloads = []topology.Workload{importJob} }
+	for _, declaresIt := range []bool{true, false} {
+		sim := newBalancedCluster(t, 16, 3, 3)
+		for i := range 3 {
+			sim.editNode(i, declareJob)
 		}
+		sim.join(3)
+		sim.converge()
+		if l := sim.load(3); l.Replicas > 0 {
+			t.Errorf("a node that has yet to declare a job holds %+v", l)
+		}
+		if declaresIt {
+			sim.editNode(3, declareJob)
+		} else {
+			sim.advance(sim.plan().Wait)
+		}
+		sim.converge()
+		sim.checkHealthy(t, "the join")
 	}
 }
 

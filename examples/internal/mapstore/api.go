@@ -19,6 +19,7 @@ type OpenFunc func(ctx context.Context, ck *clusterkit.ClusterKit) (API, error)
 // that restarts. It returns an error if the options contradict that.
 func Configure(options *clusterkit.Options) error {
 	options.Storage = clusterkit.StorageVolatile
+	options.MinCopyTime = -1 // The hooks of the examples copy before they return.
 	if options.Failover.OnQuorumLoss == clusterkit.Serve {
 		return errors.New("ON_QUORUM_LOSS would let a restarted node serve its empty map: unset it")
 	}
