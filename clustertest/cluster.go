@@ -32,9 +32,9 @@ const (
 
 // Cluster is a cluster in the test process. A is the result of the setup function.
 //
-// Node, App, Network, DataDir, Len and Running may be called concurrently with all methods. Kill, Start and Stop
-// may be called concurrently for different nodes. The other methods may call t.Fatal, so call them from the
-// test's goroutine.
+// Node, App, Network, Dial, HTTPClient, DataDir, Len and Running may be called concurrently with all methods. Kill,
+// Start and Stop may be called concurrently for different nodes. The other methods may call t.Fatal, so call them from
+// the test's goroutine.
 type Cluster[A any] struct {
 	networkHandle
 	t       testing.TB
@@ -51,6 +51,8 @@ type Cluster[A any] struct {
 	processes map[int]*process[A]
 	// separated holds the arguments of Partition, until Heal.
 	separated []int
+	// registered holds this cluster's keys in machines.
+	registered []*clusterkit.ClusterKit
 }
 
 // networkHandle lets the tests of this module reach the network. The new name keeps the embedded field unexported.
@@ -158,8 +160,7 @@ func (c *Cluster[A]) Client(options ...client.Option) *client.Client {
 	for _, i := range c.nodes() {
 		seeds = append(seeds, httpAddr(i))
 	}
-	host := c.network.Host(clientIP)
-	dial := func(ctx context.Context, _, addr string) (net.Conn, error) { return host.DialContext(ctx, addr) }
+	dial := func(ctx context.Context, _, addr string) (net.Conn, error) { return c.Dial(ctx, addr) }
 	defaults := []client.Option{client.WithDialer(dial), client.WithLogger(slog.New(slog.DiscardHandler))}
 	created, err := client.New(seeds, append(defaults, options...)...)
 	if err != nil {
@@ -306,11 +307,12 @@ func (c *Cluster[A]) newProcess(i int, seeds []int) (*process[A], error) {
 	if err := os.MkdirAll(options.DataDir, 0o700); err != nil {
 		return nil, err
 	}
+	c.register(node, nodeIP(i), network)
 	app := c.setup(node)
 	if tables := tablehost.Of(node).Service(); tables != nil {
 		tables.AdjustForTests(c.advancedTime)
 	}
-	return &process[A]{node: node, app: app, network: network}, nil
+	return &process[A]{node: node, app: app, network: network, authToken: options.Security.AuthToken}, nil
 }
 
 // close kills all nodes, which is faster than transferring their roles. It reports nodes that have failed.
@@ -324,6 +326,8 @@ func (c *Cluster[A]) close() {
 		}
 	}
 	c.Kill(c.nodes()...)
+	c.network.Host(clientIP).Crash()
+	defer c.unregister()
 	if inBubble(c.started) {
 		time.Sleep(time.Minute) // The goroutines of memberlist and Raft exit when their timers fire.
 	}

@@ -398,3 +398,8 @@ func TestRestart_KeepsTheAddressesOfANode(t *testing.T) {
 		}
 	})
 }
+
+func TestCheckStore_PassesATable(t *testing.T) {
+	t.Parallel()
+	testUsers(t)
+}

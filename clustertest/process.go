@@ -2,8 +2,11 @@ package clustertest
 
 import (
 	"context"
+	"encoding/json"
 	"errors"
 	"net"
+	"net/http"
+	"net/http/httptest"
 	"strings"
 	"sync"
 
@@ -22,6 +25,23 @@ type process[A any] struct {
 	node    *clusterkit.ClusterKit
 	app     A
 	network *processNetwork
+	// authToken is the node's Security.AuthToken.
+	authToken string
+}
+
+// leader returns the ID of the Raft leader, or "" if the node knows none.
+func (p *process[A]) leader(ctx context.Context) string {
+	request := httptest.NewRequestWithContext(ctx, http.MethodGet, "http://localhost/consensus/leader", nil)
+	if p.authToken != "" {
+		request.Header.Set("Authorization", "Bearer "+p.authToken)
+	}
+	response := httptest.NewRecorder()
+	p.node.Handler().ServeHTTP(response, request)
+	var leader struct {
+		ID string `json:"leader_id"`
+	}
+	_ = json.Unmarshal(response.Body.Bytes(), &leader) // An error leaves the ID empty.
+	return leader.ID
 }
 
 // crash closes the sockets of a started process, and makes its goroutines exit. It does not wait for them.

@@ -26,15 +26,19 @@ const (
 // await polls check until it returns nil. It fails the test after waitTimeout.
 func (c *Cluster[A]) await(what string, check func(context.Context) error) {
 	c.t.Helper()
-	ctx, cancel := context.WithTimeout(context.Background(), waitTimeout)
+	if err := poll(context.Background(), waitTimeout, check); err != nil {
+		c.t.Fatalf("clustertest: timed out waiting for %s: %v", what, err)
+	}
+}
+
+// poll calls check until it returns nil. It returns the last error if the timeout passes or ctx is done first.
+func poll(ctx context.Context, timeout time.Duration, check func(context.Context) error) error {
+	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
 	for failures := 1; ; failures++ {
 		err := check(ctx)
-		if err == nil {
-			return
-		}
-		if !wakeup.Sleep(ctx, wakeup.Backoff(failures, minPollInterval, maxPollInterval)) {
-			c.t.Fatalf("clustertest: timed out waiting for %s: %v", what, err)
+		if err == nil || !wakeup.Sleep(ctx, wakeup.Backoff(failures, minPollInterval, maxPollInterval)) {
+			return err
 		}
 	}
 }

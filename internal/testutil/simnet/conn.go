@@ -170,7 +170,7 @@ func (p *pipe) write(b []byte) (int, error) {
 		switch {
 		case p.writerClosed:
 			return sent, &net.OpError{Op: "write", Net: "sim", Err: net.ErrClosed}
-		case p.readerClosed && p.reverse == nil && p.network.rejects(p.from):
+		case p.readerClosed && p.reverse == nil && p.network.rejects(p.to, p.from):
 			return len(b), nil // the firewall blocks the reset, so the write appears to succeed
 		case p.readerClosed:
 			return sent, &net.OpError{Op: "write", Net: "sim", Err: os.NewSyscallError("write", syscall.EPIPE)}
@@ -193,6 +193,7 @@ func (p *pipe) write(b []byte) (int, error) {
 func (p *pipe) send(c chunk) {
 	delay, _ := p.network.samplePath(p.from, p.to)
 	delay += p.network.retransmissionDelay(1, initialRTO)
+	delay += p.network.linkDelay(p.from, p.to, len(c.data))
 	delay += p.network.reserveBandwidth(p.from, p.to, len(c.data))
 	c.deliverAt = time.Now().Add(delay)
 	if n := len(p.inFlight); n > 0 && c.deliverAt.Before(p.inFlight[n-1].deliverAt) {
@@ -210,7 +211,7 @@ func (p *pipe) send(c chunk) {
 func (p *pipe) deliver() {
 	_, open := p.network.samplePath(p.from, p.to)
 	// A firewall in front of the listener drops the data and resets the dialer.
-	if p.reverse != nil && p.network.rejects(p.to) {
+	if p.reverse != nil && p.network.rejects(p.from, p.to) {
 		p.mu.Lock()
 		p.inFlight = nil
 		p.deliveryScheduled = false

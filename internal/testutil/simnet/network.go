@@ -51,6 +51,7 @@ type Network struct {
 	mtu         map[string]int       // size of the largest write that gets through, by host
 	// sendDelays is added to the delay of all that a host sends.
 	sendDelays map[string]time.Duration
+	links      map[[2]string]Link // by {from, to}
 }
 
 // New returns a network whose jitter and packet loss are derived from the seed. The one-way delay is
@@ -61,7 +62,7 @@ func New(seed uint64) *Network {
 		hosts: make(map[string]*Host), cut: make(map[[2]string]bool),
 		rates: make(map[string]int), bytesSentTo: make(map[string]int), busyUntil: make(map[string]time.Time),
 		mtu: make(map[string]int), sendDelays: make(map[string]time.Duration),
-		delay: defaultDelay, jitter: defaultJitter,
+		links: make(map[[2]string]Link), delay: defaultDelay, jitter: defaultJitter,
 	}
 }
 
@@ -111,10 +112,10 @@ func (n *Network) Reject(ips ...string) {
 	}
 }
 
-func (n *Network) rejects(ip string) bool {
+func (n *Network) rejects(dialer, listener string) bool {
 	n.mu.Lock()
 	defer n.mu.Unlock()
-	return n.reject[ip]
+	return n.reject[listener] || n.links[[2]string{dialer, listener}].Rejects
 }
 
 // SentTo returns the total number of stream bytes that were sent to a host.
@@ -188,6 +189,7 @@ func (n *Network) Heal() {
 	clear(n.rates)
 	clear(n.mtu)
 	clear(n.sendDelays)
+	clear(n.links)
 	n.loss = 0
 	n.delay = defaultDelay
 	n.jitter = defaultJitter
@@ -350,7 +352,7 @@ func (h *Host) DialContext(ctx context.Context, addr string) (net.Conn, error) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	target := n.hosts[ip]
-	if target == nil || target.listeners[port] == nil || n.reject[ip] {
+	if target == nil || target.listeners[port] == nil || n.reject[ip] || n.links[[2]string{h.ip, ip}].Rejects {
 		return fail(os.NewSyscallError("connect", netutil.ErrRefused))
 	}
 	h.lastEphemeralPort++

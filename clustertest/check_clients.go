@@ -1,0 +1,301 @@
+package clustertest
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"runtime/debug"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/skshohagmiah/clusterkit/internal/util/wakeup"
+)
+
+const (
+	// callTimeout is the deadline of a call. One that takes hangTimeout longer has ignored its context.
+	callTimeout = 5 * time.Second
+	hangTimeout = time.Minute
+	// refusalTimeout is how long a healthy cluster may refuse a request.
+	refusalTimeout = 30 * time.Second
+
+	// Stores lose data in the moments around a change, and requests in between only cost time. So a client starts
+	// every minPause after a change, and later pauses are a slowdown-th of the time since the change.
+	minPause = 2 * time.Millisecond
+	slowdown = 6
+	// maxClients limits the clients that run at the same time.
+	maxClients = 48
+	// The pauses grow by minPause after each clientsPerPause clients of an event, which limits a long event's cost.
+	clientsPerPause = 50
+	// racingWrites is the number of concurrent writes of one key.
+	racingWrites = 3
+)
+
+var errNodeStopped = errors.New("the node has stopped")
+
+// withClients runs clients during a call of f, and waits for them.
+func (c *checker[A]) withClients(f func()) {
+	ctx, stop := context.WithCancel(c.ctx)
+	var clients sync.WaitGroup
+	defer clients.Wait()
+	defer stop()
+	clients.Go(func() {
+		slots := make(chan struct{}, maxClients)
+		var version uint64
+		var changed, lastStart time.Duration
+		for started := 0; wakeup.Sleep(ctx, minPause); {
+			if latest := c.latest().Version; latest != version {
+				version, changed = latest, c.now()
+			}
+			quiet := c.now() - max(changed, c.lastStep())
+			pause := max(quiet/slowdown, time.Duration(started/clientsPerPause)*minPause)
+			if c.now()-lastStart < pause || len(slots) == maxClients {
+				continue
+			}
+			started, lastStart = started+1, c.now()
+			slots <- struct{}{}
+			clients.Go(func() {
+				defer func() { <-slots }()
+				c.runClient(c.choosePartition())
+			})
+		}
+	})
+	f()
+}
+
+func (c *checker[A]) lastStep() time.Duration {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if len(c.steps) == 0 {
+		return 0
+	}
+	return c.steps[len(c.steps)-1].at
+}
+
+// choosePartition prefers the partitions that are moving or being copied.
+func (c *checker[A]) choosePartition() int {
+	var changing []int
+	for _, p := range c.latest().Partitions {
+		if p.Move != nil || hasLearner(p) {
+			changing = append(changing, p.Index)
+		}
+	}
+	if len(changing) == 0 || random(4) == 0 {
+		return random(len(c.keys))
+	}
+	return pick(changing)
+}
+
+// runClient creates, overwrites or deletes one key, and may then read it through another node.
+func (c *checker[A]) runClient(partition int) {
+	key, isOld := c.chooseKey(partition)
+	node := pick(c.nodes())
+	switch choice := random(6); {
+	case choice == 0:
+		c.race(node, key)
+	case choice <= 2 && isOld:
+		c.write(node, key, absent)
+	default:
+		c.write(node, key, c.newValue())
+	}
+	if random(3) == 0 {
+		c.do(operation{key: key, isRead: true, node: pick(c.nodes())})
+	}
+	c.finishKey(partition, key, !isOld || random(2) == 0)
+}
+
+// race makes concurrent writes of one key.
+func (c *checker[A]) race(node int, key string) {
+	var writes sync.WaitGroup
+	for range racingWrites {
+		writes.Go(func() { c.write(node, key, c.newValue()) })
+	}
+	writes.Wait()
+}
+
+// finishKey passes a key that a client has changed to the next audit.
+func (c *checker[A]) finishKey(partition int, key string, isReusable bool) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	keys := &c.keys[partition]
+	keys.changed = append(keys.changed, key)
+	if isReusable {
+		keys.reusable = append(keys.reusable, key)
+	}
+}
+
+func (c *checker[A]) chooseKey(partition int) (key string, isOld bool) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	keys := &c.keys[partition]
+	if len(keys.reusable) == 0 || random(5) < 2 {
+		return c.newKey(partition), false
+	}
+	key, keys.reusable = keys.reusable[0], keys.reusable[1:]
+	return key, true
+}
+
+func (c *checker[A]) newKey(partition int) string {
+	for {
+		if key := fmt.Sprint("key-", c.names.Add(1)); c.locator.Locate(key) == partition {
+			return key
+		}
+	}
+}
+
+func (c *checker[A]) newValue() string { return fmt.Sprint("value-", c.names.Add(1)) }
+
+// write tries a node, and after an error the primary, because a store need not forward requests.
+func (c *checker[A]) write(node int, key, value string) {
+	if c.do(operation{key: key, value: value, node: node}).err == nil {
+		return
+	}
+	if value != absent {
+		value = c.newValue() // The failed write would excuse its value forever.
+	}
+	c.do(operation{key: key, value: value, node: c.primaryOf(key)})
+}
+
+// insist repeats a request to a healthy cluster until it succeeds, and otherwise fails the check.
+func (c *checker[A]) insist(request operation) {
+	request.node = pick(c.nodes())
+	deadline := c.now() + refusalTimeout
+	for failures := 1; c.ctx.Err() == nil; failures++ {
+		o := c.do(request)
+		if o.err == nil {
+			return
+		}
+		if c.now() > deadline {
+			c.fail(fmt.Sprintf("the cluster is healthy, but each %s of %q has failed for %v: %v",
+				o.verb(), o.key, refusalTimeout, o.err), o,
+				"The store must serve requests again after an event. For a missing key, Read must return no error.")
+		}
+		c.sleep(wakeup.Backoff(failures, time.Millisecond, time.Second))
+		request.node = c.primaryOf(request.key)
+	}
+}
+
+// primaryOf returns the primary of a key, or any node if there is none.
+func (c *checker[A]) primaryOf(key string) int {
+	return c.nodeOrAny(c.latest().Partitions[c.locator.Locate(key)].Primary)
+}
+
+func (c *checker[A]) nodeOrAny(id string) int {
+	nodes := c.nodes()
+	if n := slices.IndexFunc(nodes, func(i int) bool { return nodeID(i) == id }); n >= 0 {
+		return nodes[n]
+	}
+	return pick(nodes)
+}
+
+// do makes a request, and fails the check if it is a read that returns a wrong value.
+func (c *checker[A]) do(request operation) *operation {
+	o := c.record(request)
+	c.mu.Lock()
+	h := c.histories[o.key]
+	isWrong := o.isRead && o.err == nil && !h.allows(o) && (!c.mayLoseData || len(h.sources(o)) == 0)
+	c.mu.Unlock()
+	if isWrong {
+		c.explained.Do(func() { go c.explain(o) })
+		<-c.ctx.Done()
+	}
+	return o
+}
+
+// explain asks every node for the key of a wrong read, and then fails the check.
+func (c *checker[A]) explain(read *operation) {
+	nodes := c.nodes()
+	a := anomaly{read: read, rereads: make([]*operation, len(nodes))}
+	c.mu.Lock()
+	a.history = c.histories[read.key]
+	c.mu.Unlock()
+	var reads sync.WaitGroup
+	for n, node := range nodes {
+		reads.Go(func() { a.rereads[n] = c.record(operation{key: read.key, isRead: true, node: node}) })
+	}
+	reads.Wait()
+	c.mu.Lock()
+	summary, advice := a.summary(), "Read must return exactly what Write has got for the same key."
+	if probable := a.probableRule(); probable != "" {
+		advice = probable.String()
+	}
+	c.mu.Unlock()
+	c.fail(summary, read, advice)
+}
+
+// record makes a request, and adds it to the history of its key.
+func (c *checker[A]) record(request operation) *operation {
+	o, partition := &request, c.locator.Locate(request.key)
+	o.before = c.latest().Partitions[partition]
+	c.mu.Lock()
+	c.clock++
+	o.began, o.at, o.event = c.clock, c.now(), c.event
+	c.histories[o.key] = append(c.histories[o.key], o)
+	p := c.serving[o.node]
+	c.mu.Unlock()
+
+	result := c.call(p, o)
+
+	after := c.latest().Partitions[partition]
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.clock++
+	o.ended, o.took, o.after, o.err = c.clock, c.now()-o.at, after, result.err
+	if o.isRead {
+		o.value = result.value
+	}
+	return o
+}
+
+// response is the result of one call of the store.
+type response struct {
+	value string
+	err   error
+}
+
+// call calls the store of a process, and guards against a hang or a panic.
+func (c *checker[A]) call(p *process[A], o *operation) response {
+	if p == nil {
+		return response{err: errNodeStopped}
+	}
+	ctx, cancel := context.WithTimeout(c.ctx, callTimeout)
+	defer cancel()
+	done := make(chan response, 1)
+	go func(request operation) {
+		defer func() {
+			if r := recover(); r != nil && !p.network.hasCrashed() {
+				c.fail(fmt.Sprintf("a %s of %q has panicked: %v", request.verb(), o.key, r), o, string(debug.Stack()))
+			}
+		}()
+		done <- c.store.execute(ctx, p.app, request)
+	}(*o)
+	select {
+	case result := <-done:
+		if !p.network.hasCrashed() { // The goroutines of a killed node continue here, but no client would hear them.
+			return result
+		}
+	case <-time.After(callTimeout + hangTimeout):
+		c.fail(fmt.Sprintf("a %s of %q has not returned %v after its deadline", o.verb(), o.key, hangTimeout), o,
+			"Return when the context is done, and give each call to another node a timeout.")
+	case <-p.network.crashed:
+	case <-c.ctx.Done():
+	}
+	return response{err: errNodeStopped}
+}
+
+func (s Store[A]) execute(ctx context.Context, app A, request operation) response {
+	switch {
+	case request.isRead:
+		value, found, err := s.Read(app, ctx, request.key)
+		if !found {
+			value = absent
+		} else if value == absent {
+			value = "(an empty value)" // A tombstone must not look like a key that exists.
+		}
+		return response{value, err}
+	case request.value == absent:
+		return response{err: s.Delete(app, ctx, request.key)}
+	default:
+		return response{err: s.Write(app, ctx, request.key, request.value)}
+	}
+}

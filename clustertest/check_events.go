@@ -1,0 +1,354 @@
+package clustertest
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"os"
+	"slices"
+	"strings"
+	"sync"
+	"time"
+
+	"github.com/skshohagmiah/clusterkit"
+	"github.com/skshohagmiah/clusterkit/internal/testutil/simnet"
+)
+
+// event is something that happens to the cluster while clients use it.
+type event struct {
+	name string
+	kind eventKind
+}
+
+type eventKind uint8
+
+const (
+	// calm changes nothing.
+	calm eventKind = iota
+	// planned is a change that every store must survive.
+	planned
+	// failure affects one node or its links.
+	failure
+	// outage kills all nodes.
+	outage
+)
+
+const (
+	// firstKeys is how many keys exist before the first change, so that a copy takes longer than a write.
+	firstKeys = 120
+	// briefly is long enough for some clients to run.
+	briefly = 200 * time.Millisecond
+	// failureDuration outlasts a failover, the demotion of the former primary, and the timeout of Replicate.
+	failureDuration = 6 * time.Second
+	// maxSlowDuration ends slow links, so that a store which cannot copy over them still becomes healthy.
+	maxSlowDuration = 10 * time.Second
+	// shutdownTimeout is the time that Kubernetes gives a process by default.
+	shutdownTimeout = 30 * time.Second
+	// topologyLag is how late a node hears of changes. It is too short to cost the node a default lease.
+	topologyLag = 100 * time.Millisecond
+	// loopConnections is more connections in each direction than one request opens, unless it travels in a circle.
+	loopConnections = 10
+)
+
+// scheduledEvent is an event, and the function that causes it.
+type scheduledEvent struct {
+	event
+	cause func()
+}
+
+// schedule puts the mildest events first, so that a fault shows in the simplest story that can show it.
+func (c *checker[A]) schedule() []scheduledEvent {
+	events := []scheduledEvent{
+		{event{"clients use a healthy cluster", calm}, c.fill},
+		{event{"the primary roles move", planned}, c.moveRoles},
+		{event{"a node joins", planned}, c.join},
+		{event{"a node leaves", planned}, c.leave},
+		{event{"a rolling restart", planned}, c.restartInTurn},
+		{event{"a node restarts, and the others hear of it late", failure}, c.restartUnnoticed},
+		{event{"a firewall rejects connections", failure}, c.rejectLinks},
+		{event{"links are cut", failure}, c.cutLinks},
+		{event{"a node crashes", failure}, c.crash},
+		{event{"a node loses its network", failure}, c.isolate},
+		{event{"the Raft leader crashes, and loses its disk", failure}, c.loseDisk},
+		{event{"a node crashes during a join", failure}, c.crashDuringJoin},
+	}
+	isVolatile := func(n *clusterkit.Node) bool { return n.Storage == clusterkit.StorageVolatile }
+	if !slices.ContainsFunc(c.latest().Nodes, isVolatile) {
+		events = append(events, scheduledEvent{event{"all nodes crash", outage}, c.crashAll})
+	}
+	return events
+}
+
+func (c *checker[A]) fill() {
+	c.eachPartition(func(partition int) {
+		for n := 0; n <= firstKeys/len(c.keys) && c.ctx.Err() == nil; n++ {
+			key := c.newKey(partition)
+			c.insist(operation{key: key, value: c.newValue()})
+			c.insist(operation{key: key, isRead: true})
+			c.finishKey(partition, key, true)
+		}
+	})
+	c.slowLinks()
+	c.eachPartition(func(partition int) {
+		for range 3 {
+			key := c.newKey(partition)
+			c.race(c.primaryOf(key), key)
+			c.finishKey(partition, key, false)
+		}
+	})
+}
+
+func (c *checker[A]) moveRoles() {
+	const tenure = 20 * time.Millisecond
+	rotate := func(partition int) { c.rotatePrimary(partition, func() { c.sleep(tenure) }) }
+	c.step("each replica becomes the primary in turn")
+	c.eachPartition(rotate)
+	c.slowLinks()
+	c.eachPartition(rotate)
+}
+
+func (c *checker[A]) join() {
+	c.slowLinks()
+	c.start(c.cluster.Len())
+	c.awaitOverSlowLinks(c.checkHealth)
+}
+
+func (c *checker[A]) leave() {
+	node := pick(c.followers())
+	c.slowLinks()
+	c.step("%s begins to leave", nodeID(node))
+	c.awaitOverSlowLinks(func(ctx context.Context) error {
+		if errors.Is(c.cluster.Node(node).Err(), clusterkit.ErrLeft) {
+			return nil
+		}
+		return c.cluster.Node(node).Leave(ctx)
+	})
+	c.kill(node)
+}
+
+// restartInTurn waits only for each node's readiness, as an orchestrator does.
+func (c *checker[A]) restartInTurn() {
+	for _, node := range c.nodes() {
+		if c.ctx.Err() != nil {
+			return
+		}
+		c.step("%s stops gracefully", nodeID(node))
+		ctx, cancel := context.WithTimeout(c.ctx, shutdownTimeout)
+		if err := c.cluster.Node(node).Shutdown(ctx); err != nil {
+			c.step("%s reports: %v", nodeID(node), err)
+		}
+		cancel()
+		c.kill(node)
+		c.sleep(briefly)
+		c.slowLinks()
+		c.start(node)
+		c.awaitOverSlowLinks(c.cluster.Node(node).WaitReady)
+	}
+}
+
+// restartUnnoticed lets a learner ask for its copies before their sources know that it needs their writes.
+func (c *checker[A]) restartUnnoticed() {
+	node, leader := pick(c.followers()), c.leader()
+	c.crashUnderLoad(node)
+	others := without(c.nodes(), leader)
+	c.step("%s hear of changes %v late", nodeIDs(others), topologyLag/2)
+	for _, other := range others {
+		c.cluster.network.SetLink(nodeIP(leader), nodeIP(other), simnet.Link{Delay: topologyLag / 2})
+	}
+	c.start(node)
+	c.awaitOverSlowLinks(c.cluster.Node(node).WaitReady)
+}
+
+// rejectLinks makes sends fail immediately. The leader still reaches the node, so only the store can notice.
+func (c *checker[A]) rejectLinks() {
+	node := pick(c.followers())
+	others := without(c.followers(), node)
+	c.step("%s rejects the connections of %s", nodeID(node), nodeIDs(others))
+	for _, other := range others {
+		c.cluster.network.SetLink(nodeIP(other), nodeIP(node), simnet.Link{Rejects: true})
+	}
+	c.repairAfter(time.Second)
+}
+
+// cutLinks makes sends hang, and arrive after their timeouts.
+func (c *checker[A]) cutLinks() {
+	node := pick(c.followers())
+	others := without(c.followers(), node)
+	c.step("the links from %s to %s are cut", nodeIDs(others), nodeID(node))
+	for _, other := range others {
+		c.cluster.Cut(other, node)
+	}
+	c.repairAfter(failureDuration)
+}
+
+func (c *checker[A]) crash() {
+	node := pick(c.followers())
+	c.slowLinks()
+	c.crashUnderLoad(node)
+	c.repairAfter(failureDuration)
+	c.start(node)
+}
+
+func (c *checker[A]) isolate() {
+	node := c.nodeOrAny(pick(c.latest().Partitions).Primary)
+	c.step("%s is cut off from all other nodes", nodeID(node))
+	c.cluster.Partition(node)
+	c.repairAfter(failureDuration)
+}
+
+func (c *checker[A]) loseDisk() {
+	node := c.leader()
+	c.crashUnderLoad(node)
+	c.sleep(briefly)
+	if c.latest().Config.ReplicationFactor > 1 { // Otherwise its partitions would wait for an operator.
+		c.step("%s loses its files", nodeID(node))
+		if err := os.RemoveAll(c.cluster.DataDir(node)); err != nil {
+			c.fail(err.Error(), nil, "Close the store's files in Store.Close.")
+		}
+	}
+	c.start(node)
+}
+
+// crashDuringJoin kills the source of a copy, if it finds one in progress.
+func (c *checker[A]) crashDuringJoin() {
+	node := pick(c.followers())
+	c.slowLinks()
+	c.start(c.cluster.Len())
+	_ = poll(c.ctx, maxSlowDuration, func(context.Context) error {
+		partitions := c.latest().Partitions
+		copying := slices.IndexFunc(partitions, hasLearner)
+		if copying < 0 {
+			return errors.New("no copy is in progress")
+		}
+		node = c.nodeOrAny(partitions[copying].Primary)
+		return nil
+	})
+	c.crashUnderLoad(node)
+	c.repairAfter(time.Second)
+	c.start(node)
+}
+
+func (c *checker[A]) crashAll() {
+	nodes := c.nodes()
+	c.crashUnderLoad(nodes...)
+	c.sleep(briefly)
+	c.start(nodes...)
+}
+
+// checkForwarding moves a primary role to a node that hears of it late, so that two nodes each take the other for the
+// primary. A request that they pass back and forth loses no data, but holds one more connection with each hop.
+func (c *checker[A]) checkForwarding() {
+	c.begin(event{"a node hears late that it is the primary", planned})
+	for _, p := range c.latest().Partitions {
+		from := c.nodeOrAny(p.Primary)
+		to := slices.DeleteFunc(without(c.followers(), from), func(i int) bool { return !holds(p, nodeID(i)) })
+		if from != c.leader() && len(to) > 0 {
+			c.probeForwarding(p, from, to[0])
+		}
+	}
+}
+
+func (c *checker[A]) probeForwarding(p *clusterkit.Partition, from, to int) {
+	network := c.cluster.network
+	c.step("%s moves from %s to %s, which hears of that %v late", p.ID, nodeID(from), nodeID(to), topologyLag)
+	network.SetLink(nodeIP(c.leader()), nodeIP(to), simnet.Link{Delay: topologyLag})
+	defer c.settle()
+	defer network.Heal()
+	if !c.movePrimary(p.Index, nodeID(to)) {
+		return
+	}
+	forth, back := network.Streams(nodeIP(from), nodeIP(to)), network.Streams(nodeIP(to), nodeIP(from))
+	var write *operation
+	var request sync.WaitGroup
+	request.Go(func() { write = c.do(operation{key: c.newKey(p.Index), value: c.newValue(), node: from}) })
+	c.sleep(topologyLag * 8 / 10)
+	forth, back = network.Streams(nodeIP(from), nodeIP(to))-forth, network.Streams(nodeIP(to), nodeIP(from))-back
+	request.Wait()
+	if min(forth, back) >= loopConnections {
+		c.fail(fmt.Sprintf("%s and %s have forwarded a write of %q back and forth, over %d new connections",
+			nodeID(from), nodeID(to), write.key, forth+back), write, ruleForwardOnce.String())
+	}
+}
+
+// slowLinks slows the links between all nodes but the Raft leader, including the next node to join. The cluster then
+// changes as fast as ever while data travels slowly, as if the partitions were large. Writes overtake each other, and
+// they overtake copies.
+func (c *checker[A]) slowLinks() {
+	slow := simnet.Link{Jitter: 10 * time.Millisecond, PerKiB: 40 * time.Millisecond}
+	leader := c.leader()
+	c.step("all links but those of %s become slow", nodeID(leader))
+	nodes := append(without(c.cluster.nodes(), leader), c.cluster.Len())
+	for _, from := range nodes {
+		for _, to := range without(nodes, from) {
+			c.cluster.network.SetLink(nodeIP(from), nodeIP(to), slow)
+		}
+	}
+}
+
+// awaitOverSlowLinks waits for the end of a change, and repairs the network then or after maxSlowDuration.
+func (c *checker[A]) awaitOverSlowLinks(hasEnded func(context.Context) error) {
+	defer c.cluster.Heal()
+	defer time.AfterFunc(maxSlowDuration, c.cluster.Heal).Stop()
+	c.await(hasEnded)
+}
+
+func (c *checker[A]) repairAfter(d time.Duration) {
+	c.sleep(d)
+	c.step("the network is repaired")
+	c.cluster.Heal()
+}
+
+// crashUnderLoad kills nodes once the first writes of an event are in flight.
+func (c *checker[A]) crashUnderLoad(nodes ...int) {
+	c.sleep(time.Duration(10+random(20)) * minPause)
+	c.step("kill -9 of %s", nodeIDs(nodes))
+	c.kill(nodes...)
+}
+
+// kill ends the processes of nodes, which may have stopped before.
+func (c *checker[A]) kill(nodes ...int) {
+	c.mu.Lock()
+	for _, i := range nodes {
+		delete(c.serving, i)
+	}
+	c.mu.Unlock()
+	c.cluster.Kill(nodes...)
+	for _, i := range nodes {
+		if c.store.Close != nil {
+			_ = c.store.Close(c.cluster.App(i)) // A killed process reports nothing.
+		}
+	}
+}
+
+func (c *checker[A]) start(nodes ...int) {
+	c.step("start of %s", nodeIDs(nodes))
+	if err := c.cluster.Start(nodes...); err != nil {
+		c.fail(err.Error(), nil, "If the previous process still holds a file, release it in Store.Close.")
+		return
+	}
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	for _, i := range nodes {
+		c.serving[i] = c.cluster.process(i)
+	}
+}
+
+// leader returns the Raft leader, or any node during an election.
+func (c *checker[A]) leader() int {
+	return c.nodeOrAny(c.cluster.process(pick(c.nodes())).leader(c.ctx))
+}
+
+// followers returns the nodes other than the Raft leader.
+func (c *checker[A]) followers() []int { return without(c.nodes(), c.leader()) }
+
+func without(nodes []int, node int) []int {
+	return slices.DeleteFunc(slices.Clone(nodes), func(i int) bool { return i == node })
+}
+
+func nodeIDs(nodes []int) string {
+	ids := make([]string, len(nodes))
+	for n, i := range nodes {
+		ids[n] = nodeID(i)
+	}
+	return strings.Join(ids, ", ")
+}

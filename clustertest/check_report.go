@@ -1,0 +1,216 @@
+package clustertest
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/skshohagmiah/clusterkit"
+)
+
+// rule is a rule of docs/own-storage.md, followed by the address of its section.
+type rule string
+
+const (
+	sectionWrite    = "\nSee docs/own-storage.md#write-on-the-primary"
+	sectionCopy     = "\nSee docs/own-storage.md#copy-a-partition"
+	sectionYourself = "\nSee docs/own-storage.md#what-you-must-do-yourself"
+
+	ruleWriteOnPrimary rule = "Bring each write to the primary, also if it arrives at a replica." + sectionWrite
+	ruleReadOnPrimary  rule = "Bring each read to the primary, and wrap it in Read." + sectionWrite
+	ruleOrder          rule = "Give each value a version, and let only a newer version replace it." + sectionWrite
+	ruleAcknowledge    rule = "Acknowledge a write only if each replica has it or is out: " +
+		"send it with Replicate, and return every error." + sectionWrite
+	ruleOwnKey rule = "Call Write instead of checking IsPrimary, because the partition can move meanwhile. " +
+		"If you replicate later, finish that in RoleRevoked." + sectionWrite
+	ruleForwardOnce rule = "Forward a request at most once, or use a route." + sectionWrite
+	ruleFinishCopy  rule = "Finish the copy before the hook returns, and report a copy that has failed." + sectionCopy
+	ruleMergeCopy   rule = "A copy must keep the newer values and tombstones that have overtaken it, " +
+		"and its source must first call WaitVersion." + sectionCopy
+	ruleCopyDeletes rule = "A copy must remove the keys that the primary has deleted." + sectionCopy
+	ruleStorage     rule = "Say what survives a restart: store each write on disk before you acknowledge it, " +
+		"or set StorageVolatile (here: pass clustertest.Volatile)." + sectionYourself
+)
+
+func (r rule) String() string { return "The rule that is probably broken: " + string(r) }
+
+// anomaly is a read that its key's history does not allow.
+type anomaly struct {
+	history history
+	read    *operation
+	// rereads has a read of the key through each node, made right afterwards.
+	rereads []*operation
+}
+
+// missed returns the operation that the read contradicts, or nil if nobody has written its value.
+func (a anomaly) missed() *operation {
+	sources := a.history.sources(a.read)
+	if len(sources) == 0 {
+		return nil
+	}
+	return a.history.replacer(sources[len(sources)-1], a.read)
+}
+
+func (a anomaly) summary() string {
+	var what string
+	switch missed := a.missed(); {
+	case missed == nil:
+		what = "no client has written that to this key"
+	case missed.isRead:
+		what = fmt.Sprintf("an earlier read returned %s, and no write came between them", quote(missed.value))
+	case missed.value == absent:
+		what = "its delete was acknowledged"
+	default:
+		what = fmt.Sprintf("the write of %q was acknowledged", missed.value)
+	}
+	return fmt.Sprintf("a read of %q returned %s, but %s", a.read.key, quote(a.read.value), what)
+}
+
+// probableRule guesses the cause from what happened to the partition during and after the missed write.
+func (a anomaly) probableRule() rule {
+	missed := a.missed()
+	if missed == nil {
+		return ""
+	}
+	isUnchanged := missed.before.Version == a.read.after.Version
+	primary := a.read.after.Primary
+	wasCopied := missed.event != a.read.event || !holds(missed.after, primary)
+	switch {
+	case missed.isRead:
+		return ruleOrder
+	case a.onlyPrimaryIsRight():
+		return ruleReadOnPrimary
+	case isUnchanged && a.read.event.kind == calm && nodeID(missed.node) != missed.before.Primary:
+		return ruleWriteOnPrimary
+	case a.read.event.kind == outage:
+		return ruleStorage
+	case !wasCopied && (isLearner(missed.before, primary) || isLearner(missed.after, primary)):
+		return ruleMergeCopy
+	case wasCopied && missed.value == absent:
+		return ruleCopyDeletes
+	case wasCopied:
+		return ruleFinishCopy
+	case missed.event.kind == planned:
+		return ruleOwnKey
+	default:
+		return ruleAcknowledge
+	}
+}
+
+// onlyPrimaryIsRight reports whether the primary has the value, and the answer depends on the node that is asked.
+func (a anomaly) onlyPrimaryIsRight() bool {
+	writes := slices.DeleteFunc(slices.Clone(a.history), func(o *operation) bool { return o.isRead })
+	var primaryIsRight, otherIsWrong bool
+	for _, read := range a.rereads {
+		if read.err == nil && nodeID(read.node) == a.read.after.Primary {
+			primaryIsRight = writes.allows(read)
+		} else if read.err == nil && !writes.allows(read) {
+			otherIsWrong = true
+		}
+	}
+	return primaryIsRight && (otherIsWrong || a.read.event.kind == calm)
+}
+
+// holds reports whether a node must get the writes of a partition.
+func holds(p *clusterkit.Partition, node string) bool {
+	r := p.Replica(node)
+	return r != nil && r.TakesWrites()
+}
+
+func isLearner(p *clusterkit.Partition, node string) bool {
+	r := p.Replica(node)
+	return r != nil && r.State == clusterkit.ReplicaLearner
+}
+
+func hasLearner(p *clusterkit.Partition) bool {
+	return slices.ContainsFunc(p.Replicas, func(r clusterkit.Replica) bool { return isLearner(p, r.Node) })
+}
+
+// note is one line of a story.
+type note struct {
+	at   time.Duration
+	text string
+}
+
+// tell merges the steps of the events with the operations of a key. Of several equal results in a row, it keeps the
+// first and the last, and the culprit.
+func tell(steps []note, h history, culprit *operation) string {
+	notes := slices.Clone(steps)
+	for i, o := range h {
+		if o == culprit {
+			notes = append(notes, note{o.at, o.String() + "  <-- wrong"})
+		} else if i == 0 || i == len(h)-1 || !o.repeats(h[i-1]) || !o.repeats(h[i+1]) {
+			notes = append(notes, note{o.at, o.String()})
+		}
+	}
+	slices.SortStableFunc(notes, func(a, b note) int { return cmp.Compare(a.at, b.at) })
+	var story strings.Builder
+	for _, n := range notes {
+		fmt.Fprintf(&story, "%9.3fs  %s\n", n.at.Seconds(), n.text)
+	}
+	return story.String()
+}
+
+func (o *operation) repeats(other *operation) bool {
+	if o.err != nil || other.err != nil {
+		return o.err != nil && other.err != nil && o.isRead == other.isRead
+	}
+	return o.isRead && other.isRead && o.value == other.value
+}
+
+func (o *operation) verb() string {
+	switch {
+	case o.isRead:
+		return "read"
+	case o.value == absent:
+		return "delete"
+	default:
+		return "write"
+	}
+}
+
+func (o *operation) result() string {
+	switch {
+	case o.ended == 0:
+		return "in flight"
+	case o.err != nil:
+		return fmt.Sprintf("failed (%v)", o.err)
+	case o.isRead:
+		return quote(o.value)
+	default:
+		return fmt.Sprintf("acknowledged after %v", o.took.Round(time.Millisecond))
+	}
+}
+
+func (o *operation) String() string {
+	call := o.verb()
+	if !o.isRead && o.value != absent {
+		call += " " + quote(o.value)
+	}
+	placement := describeReplicas(o.before)
+	if o.after != nil && describeReplicas(o.after) != placement {
+		placement += "; then " + describeReplicas(o.after)
+	}
+	return fmt.Sprintf("%s through %s: %s [%s]", call, nodeID(o.node), o.result(), placement)
+}
+
+func describeReplicas(p *clusterkit.Partition) string {
+	replicas := []string{"primary " + cmp.Or(p.Primary, "missing")}
+	for _, r := range p.Replicas {
+		if r.State != clusterkit.ReplicaInSync {
+			replicas = append(replicas, fmt.Sprint(r.Node, " ", r.State))
+		} else if r.Node != p.Primary {
+			replicas = append(replicas, r.Node)
+		}
+	}
+	return strings.Join(replicas, ", ")
+}
+
+func quote(value string) string {
+	if value == absent {
+		return "nothing"
+	}
+	return fmt.Sprintf("%q", value)
+}

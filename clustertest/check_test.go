@@ -1,0 +1,109 @@
+package clustertest
+
+import (
+	"context"
+	"errors"
+	"strings"
+	"sync"
+	"testing"
+	"time"
+
+	"github.com/skshohagmiah/clusterkit"
+)
+
+func wantFailure(t *testing.T, err error, want string) {
+	t.Helper()
+	if err == nil || !strings.Contains(err.Error(), want) {
+		t.Fatalf("want a failure with %q, got: %v", want, err)
+	}
+	t.Log(err)
+}
+
+// After a change of the check, run this test with -count 50.
+func TestCheckStore_PassesACorrectStore(t *testing.T) {
+	t.Parallel()
+	t.Run("durable", func(t *testing.T) { CheckStore(t, kvStore(noFault)) })
+	t.Run("volatile", func(t *testing.T) {
+		store := kvStore(noFault)
+		store.Close = nil
+		CheckStore(t, store, Volatile)
+	})
+}
+
+func TestCheckStore_NamesTheRuleOfEachFault(t *testing.T) {
+	t.Parallel()
+	for f, want := range map[fault]rule{
+		writeStaysOnReplica: ruleWriteOnPrimary,
+		writesAreUnordered:  ruleOrder,
+		readsAnyNode:        ruleReadOnPrimary,
+		ignoresSendErrors:   ruleAcknowledge,
+		copiesInBackground:  ruleFinishCopy,
+		copyOverwrites:      ruleMergeCopy,
+		movesBetweenLookups: ruleOwnKey,
+		forwardsAgain:       ruleForwardOnce,
+		copyKeepsDeleted:    ruleCopyDeletes,
+		skipsWaitVersion:    ruleMergeCopy,
+		forgetsOnRestart:    ruleStorage,
+	} {
+		t.Run(string(f), func(t *testing.T) { wantFailure(t, checkStore(t, kvStore(f)), string(want)) })
+	}
+}
+
+func TestCheckStore_WeakerPromiseExcusesOnlyFailures(t *testing.T) {
+	t.Parallel()
+	losesInFailure, losesInJoin := kvStore(forgetsOnRestart), kvStore(copiesInBackground)
+	losesInFailure.Promise, losesInJoin.Promise = SurvivesPlannedChanges, SurvivesPlannedChanges
+	CheckStore(t, losesInFailure)
+	wantFailure(t, checkStore(t, losesInJoin), "was acknowledged")
+}
+
+func TestCheckStore_FailsAStoreThatDoesNotWork(t *testing.T) {
+	t.Parallel()
+	refusal := errors.New("refused")
+	for want, spoil := range map[string]func(*Store[*kv]){
+		"set Setup, Write":     func(s *Store[*kv]) { s.Read = nil },
+		"use SurvivesFailures": func(s *Store[*kv]) { s.Promise = 7 },
+		"each write of": func(s *Store[*kv]) {
+			s.Write = func(*kv, context.Context, string, string) error { return refusal }
+		},
+		"each read of": func(s *Store[*kv]) {
+			s.Read = func(*kv, context.Context, string) (string, bool, error) { return "", false, refusal }
+		},
+		"no client has written": func(s *Store[*kv]) {
+			s.Read = func(*kv, context.Context, string) (string, bool, error) { return "other", true, nil }
+		},
+		"each delete of":   func(s *Store[*kv]) { s.Delete = func(*kv, context.Context, string) error { return refusal } },
+		"its delete was":   func(s *Store[*kv]) { s.Delete = func(*kv, context.Context, string) error { return nil } },
+		"has not returned": func(s *Store[*kv]) { s.Delete = func(*kv, context.Context, string) error { select {} } },
+		"panicked: bug":    func(s *Store[*kv]) { s.Delete = func(*kv, context.Context, string) error { panic("bug") } },
+		"has not settled": func(s *Store[*kv]) {
+			s.Setup = func(ck *clusterkit.ClusterKit) *kv {
+				if ck.GetMyNodeID() == nodeID(checkedNodes) {
+					ck.OnTransition(func(context.Context, clusterkit.Transition) error { return refusal })
+				}
+				return kvStore(noFault).Setup(ck)
+			}
+		},
+	} {
+		t.Run(want, func(t *testing.T) {
+			store := kvStore(noFault)
+			spoil(&store)
+			wantFailure(t, checkStore(t, store), want)
+		})
+	}
+}
+
+func TestCheckStore_ReportsAMutexThatStopsVirtualTime(t *testing.T) {
+	var mu sync.Mutex
+	ended := make(chan struct{})
+	mu.Lock()
+	err := inVirtualTime(t, time.Second, func(t *testing.T) error {
+		t.Cleanup(func() { close(ended) })
+		mu.Lock()
+		defer mu.Unlock()
+		return nil
+	})
+	mu.Unlock()
+	<-ended
+	wantFailure(t, err, "clustertest/check_test.go") // The stack shows who waits.
+}
