@@ -74,6 +74,7 @@ func open(ctx context.Context, ck *clusterkit.ClusterKit) (mapstore.API, error) 
 			panic(err) // Returning would declare the copy complete. ClusterKit recovers, and calls the hook again.
 		}
 	})
+	ck.OnTransition(n.keepTwoReplicas)
 	go n.mergePairs(ctx)
 
 	err := errors.Join(store.ServeClients(n.handle), store.ServeNodes(n.handle))
@@ -127,13 +128,26 @@ func (n *node) copyPartition(ctx context.Context, partitionID string) error {
 	})
 }
 
-// mergePairs merges the replicas of each partition that has shrunk to two. The node that has left may have had
-// the second copy of a write, and no hook fires, because no node replaces it.
+// keepTwoReplicas makes a cluster that has had three nodes refuse to shrink a partition to one replica. That replica
+// may be the one that a quorum did not wait for, and no hook could complete it first, because a shrink copies nothing.
+func (n *node) keepTwoReplicas(ctx context.Context, t clusterkit.Transition) error {
+	topology := n.ck.Snapshot()
+	isFollower := t.After == clusterkit.RoleLearner || t.After == clusterkit.RoleReplica
+	if len(topology.Nodes) < 3 || t.Partition != 0 || !isFollower { // A few calls are enough for the whole cluster.
+		return nil
+	}
+	// The default is 2 as well, but it falls to 1 when nodes leave.
+	minimum := max(2, topology.Settings.MinInSyncReplicas)
+	return n.ck.Admin().Configure(ctx, clusterkit.Settings{MinInSyncReplicas: minimum})
+}
+
+// mergePairs merges the replicas of each partition that has shrunk to two. The node that has left or stopped may have
+// had the second copy of a write, and no hook fires until a node replaces it.
 func (n *node) mergePairs(ctx context.Context) {
 	merged := make(map[string]uint64) // the partition's version at its last merge
 	for wire.Sleep(ctx, mergeInterval) {
 		for _, p := range n.ck.Snapshot().Partitions {
-			inPair := len(p.Replicas) == 2 && (n.ck.IsPrimary(p) || n.ck.IsReplica(p)) // One that is out must wait.
+			inPair := len(n.ck.GetNodes(p)) == 2 && (n.ck.IsPrimary(p) || n.ck.IsReplica(p))
 			if inPair && merged[p.ID] != p.Version && n.copyPartition(ctx, p.ID) == nil {
 				merged[p.ID] = p.Version
 			}
