@@ -215,10 +215,7 @@ func (c *checker[A]) explain(read *operation) {
 	}
 	reads.Wait()
 	c.mu.Lock()
-	summary, advice := a.summary(), "Read must return exactly what Write has got for the same key."
-	if probable := a.probableRule(); probable != "" {
-		advice = probable.String()
-	}
+	summary, advice := a.summary(), advise(a.probableRules()...)
 	c.mu.Unlock()
 	c.fail(summary, read, advice)
 }

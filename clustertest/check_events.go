@@ -18,6 +18,8 @@ import (
 type event struct {
 	name string
 	kind eventKind
+	// tests is the rule that the event is made to test, if there is a single one.
+	tests rule
 }
 
 type eventKind uint8
@@ -59,22 +61,22 @@ type scheduledEvent struct {
 // schedule puts the mildest events first, so that a fault shows in the simplest story that can show it.
 func (c *checker[A]) schedule() []scheduledEvent {
 	events := []scheduledEvent{
-		{event{"clients use a healthy cluster", calm}, c.fill},
-		{event{"the primary roles move", planned}, c.moveRoles},
-		{event{"a node joins", planned}, c.join},
-		{event{"a node leaves", planned}, c.leave},
-		{event{"a rolling restart", planned}, c.restartInTurn},
-		{event{"a node restarts, and the others hear of it late", failure}, c.restartUnnoticed},
-		{event{"a firewall rejects connections", failure}, c.rejectLinks},
-		{event{"links are cut", failure}, c.cutLinks},
-		{event{"a node crashes", failure}, c.crash},
-		{event{"a node loses its network", failure}, c.isolate},
-		{event{"the Raft leader crashes, and loses its disk", failure}, c.loseDisk},
-		{event{"a node crashes during a join", failure}, c.crashDuringJoin},
+		{event{"clients use a healthy cluster", calm, ""}, c.fill},
+		{event{"the primary roles move", planned, ruleOwnKey}, c.moveRoles},
+		{event{"a node joins", planned, ""}, c.join},
+		{event{"a node leaves", planned, ""}, c.leave},
+		{event{"a rolling restart", planned, ""}, c.restartInTurn},
+		{event{"replicas move, and their primaries hear of it late", failure, ruleMergeCopy}, c.moveUnnoticed},
+		{event{"a firewall rejects connections", failure, ruleAcknowledge}, c.rejectLinks},
+		{event{"links are cut", failure, ruleAcknowledge}, c.cutLinks},
+		{event{"a node crashes", failure, ruleAcknowledge}, c.crash},
+		{event{"a node loses its network", failure, ruleAcknowledge}, c.isolate},
+		{event{"the Raft leader crashes, and loses its disk", failure, ruleAcknowledge}, c.loseDisk},
+		{event{"a node crashes during a join", failure, ruleAcknowledge}, c.crashDuringJoin},
 	}
 	isVolatile := func(n *clusterkit.Node) bool { return n.Storage == clusterkit.StorageVolatile }
 	if !slices.ContainsFunc(c.latest().Nodes, isVolatile) {
-		events = append(events, scheduledEvent{event{"all nodes crash", outage}, c.crashAll})
+		events = append(events, scheduledEvent{event{"all nodes crash", outage, ruleStorage}, c.crashAll})
 	}
 	return events
 }
@@ -146,17 +148,23 @@ func (c *checker[A]) restartInTurn() {
 	}
 }
 
-// restartUnnoticed lets a learner ask for its copies before their sources know that it needs their writes.
-func (c *checker[A]) restartUnnoticed() {
-	node, leader := pick(c.followers()), c.leader()
-	c.crashUnderLoad(node)
-	others := without(c.nodes(), leader)
-	c.step("%s hear of changes %v late", nodeIDs(others), topologyLag/2)
-	for _, other := range others {
-		c.cluster.network.SetLink(nodeIP(leader), nodeIP(other), simnet.Link{Delay: topologyLag / 2})
+// moveUnnoticed lets learners ask for their copies before the sources know that they must send them the writes.
+// The moves pin their targets until the audit.
+func (c *checker[A]) moveUnnoticed() {
+	leader := c.leader()
+	for _, late := range without(c.nodes(), leader) {
+		c.step("%s hears of changes %v late", nodeID(late), topologyLag)
+		c.cluster.network.SetLink(nodeIP(leader), nodeIP(late), simnet.Link{Delay: topologyLag})
+		for _, p := range c.latest().Partitions {
+			targets := slices.DeleteFunc(c.nodes(), func(i int) bool { return holds(p, nodeID(i)) })
+			sources := slices.DeleteFunc(without(c.nodes(), late), func(i int) bool { return !holds(p, nodeID(i)) })
+			if p.Primary == nodeID(late) && len(targets) > 0 && len(sources) > 0 {
+				// The cluster refuses if the partition is already moving, which serves as well.
+				_ = c.cluster.Node(leader).Admin().MovePartition(c.ctx, p.ID, nodeID(sources[0]), nodeID(targets[0]))
+			}
+		}
+		c.repairAfter(2 * topologyLag)
 	}
-	c.start(node)
-	c.awaitOverSlowLinks(c.cluster.Node(node).WaitReady)
 }
 
 // rejectLinks makes sends fail immediately. The leader still reaches the node, so only the store can notice.
@@ -238,7 +246,7 @@ func (c *checker[A]) crashAll() {
 // checkForwarding moves a primary role to a node that hears of it late, so that two nodes each take the other for the
 // primary. A request that they pass back and forth loses no data, but holds one more connection with each hop.
 func (c *checker[A]) checkForwarding() {
-	c.begin(event{"a node hears late that it is the primary", planned})
+	c.begin(event{"a node hears late that it is the primary", planned, ruleForwardOnce})
 	for _, p := range c.latest().Partitions {
 		from := c.nodeOrAny(p.Primary)
 		to := slices.DeleteFunc(without(c.followers(), from), func(i int) bool { return !holds(p, nodeID(i)) })
@@ -266,7 +274,7 @@ func (c *checker[A]) probeForwarding(p *clusterkit.Partition, from, to int) {
 	request.Wait()
 	if min(forth, back) >= loopConnections {
 		c.fail(fmt.Sprintf("%s and %s have forwarded a write of %q back and forth, over %d new connections",
-			nodeID(from), nodeID(to), write.key, forth+back), write, ruleForwardOnce.String())
+			nodeID(from), nodeID(to), write.key, forth+back), write, advise(ruleForwardOnce))
 	}
 }
 

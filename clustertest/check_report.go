@@ -34,7 +34,17 @@ const (
 		"or set StorageVolatile (here: pass clustertest.Volatile)." + sectionYourself
 )
 
-func (r rule) String() string { return "The rule that is probably broken: " + string(r) }
+// advise names rules, of which the first is the most probable.
+func advise(rules ...rule) string {
+	if len(rules) == 0 {
+		return "Read must return exactly what Write has got for the same key."
+	}
+	advice := "The rule that is probably broken: " + string(rules[0])
+	for _, r := range rules[1:] {
+		advice += "\nOtherwise: " + string(r)
+	}
+	return advice
+}
 
 // anomaly is a read that its key's history does not allow.
 type anomaly struct {
@@ -68,35 +78,39 @@ func (a anomaly) summary() string {
 	return fmt.Sprintf("a read of %q returned %s, but %s", a.read.key, quote(a.read.value), what)
 }
 
-// probableRule guesses the cause from what happened to the partition during and after the missed write.
-func (a anomaly) probableRule() rule {
-	missed := a.missed()
+// probableRules guesses the cause, with the best guess first. It goes by what happened to the partition during the
+// missed write, and by the event, because the store has passed all milder ones.
+func (a anomaly) probableRules() (rules []rule) {
+	missed, e := a.missed(), a.read.event
 	if missed == nil {
-		return ""
+		return nil
 	}
-	isUnchanged := missed.before.Version == a.read.after.Version
-	primary := a.read.after.Primary
-	wasCopied := missed.event != a.read.event || !holds(missed.after, primary)
-	switch {
-	case missed.isRead:
-		return ruleOrder
-	case a.onlyPrimaryIsRight():
-		return ruleReadOnPrimary
-	case isUnchanged && a.read.event.kind == calm && nodeID(missed.node) != missed.before.Primary:
-		return ruleWriteOnPrimary
-	case a.read.event.kind == outage:
-		return ruleStorage
-	case !wasCopied && (isLearner(missed.before, primary) || isLearner(missed.after, primary)):
-		return ruleMergeCopy
-	case wasCopied && missed.value == absent:
-		return ruleCopyDeletes
-	case wasCopied:
-		return ruleFinishCopy
-	case missed.event.kind == planned:
-		return ruleOwnKey
-	default:
-		return ruleAcknowledge
+	suspect := func(r rule, hasEvidence bool) {
+		if hasEvidence && r != "" && !slices.Contains(rules, r) {
+			rules = append(rules, r)
+		}
 	}
+	anyWrite := func(matches func(*operation) bool) bool {
+		return slices.ContainsFunc(a.history, func(o *operation) bool {
+			return !o.isRead && o.event == e && o.precedes(a.read) && (missed.isRead || o == missed) && matches(o)
+		})
+	}
+	neededCopy := missed.event != e ||
+		!holds(missed.before, a.read.before.Primary) || !holds(missed.before, a.read.after.Primary)
+	wasOut := !isComplete(missed.before) || !isComplete(missed.after)
+
+	suspect(ruleReadOnPrimary, !missed.isRead && a.onlyPrimaryIsRight())
+	suspect(ruleWriteOnPrimary, e.kind == calm && len(rules) == 0 && !missed.isRead &&
+		nodeID(missed.node) != missed.before.Primary)
+	suspect(e.tests, !neededCopy || e.kind == outage)
+	suspect(ruleMergeCopy, anyWrite((*operation).overlapsCopy))
+	suspect(ruleCopyDeletes, missed.value == absent && wasOut)
+	suspect(ruleFinishCopy, neededCopy)
+	suspect(ruleOwnKey, anyWrite(func(o *operation) bool { return o.before.Epoch != o.after.Epoch }))
+	suspect(ruleOrder, missed.isRead)
+	suspect(e.tests, true)
+	suspect(ruleAcknowledge, len(rules) == 0)
+	return rules
 }
 
 // onlyPrimaryIsRight reports whether the primary has the value, and the answer depends on the node that is asked.
@@ -119,13 +133,16 @@ func holds(p *clusterkit.Partition, node string) bool {
 	return r != nil && r.TakesWrites()
 }
 
-func isLearner(p *clusterkit.Partition, node string) bool {
-	r := p.Replica(node)
-	return r != nil && r.State == clusterkit.ReplicaLearner
+func (o *operation) overlapsCopy() bool {
+	isNew := func(r clusterkit.Replica) bool { return r.TakesWrites() && !holds(o.before, r.Node) }
+	return hasLearner(o.before) || slices.ContainsFunc(o.after.Replicas, isNew)
 }
 
+func isComplete(p *clusterkit.Partition) bool { return p.InSync() == len(p.Replicas) }
+
 func hasLearner(p *clusterkit.Partition) bool {
-	return slices.ContainsFunc(p.Replicas, func(r clusterkit.Replica) bool { return isLearner(p, r.Node) })
+	isLearner := func(r clusterkit.Replica) bool { return r.State == clusterkit.ReplicaLearner }
+	return slices.ContainsFunc(p.Replicas, isLearner)
 }
 
 // note is one line of a story.

@@ -107,3 +107,19 @@ func TestCheckStore_ReportsAMutexThatStopsVirtualTime(t *testing.T) {
 	<-ended
 	wantFailure(t, err, "clustertest/check_test.go") // The stack shows who waits.
 }
+
+func TestCheckStore_AllowsThatMutexInRealTime(t *testing.T) {
+	if testing.Short() {
+		t.Skip("it takes about a minute")
+	}
+	var mu sync.Mutex
+	store := kvStore(noFault)
+	store.RealTime = true
+	store.Write = func(s *kv, ctx context.Context, key, value string) error {
+		mu.Lock()
+		time.Sleep(time.Millisecond)
+		mu.Unlock()
+		return s.set(ctx, key, value)
+	}
+	CheckStore(t, store)
+}

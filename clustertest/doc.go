@@ -23,6 +23,10 @@
 // On Linux the nodes keep their data in /dev/shm if it has 2 GiB free, unless GOTMPDIR names another place.
 // Otherwise they use t.TempDir.
 //
+// # Your own store
+//
+// [CheckStore] runs clients through joins, kills and network faults, and fails the test if a write is lost.
+//
 // # Tables and state machines
 //
 // Declare them in the setup function, as your program does. [Cluster.AdvanceTime] expires their keys, and
@@ -35,9 +39,16 @@
 // milliseconds, and a failover after Partition takes about one lease. A cluster also works inside
 // testing/synctest, where all waiting is free and time.Sleep expires keys. Create it inside the bubble.
 //
+// A mutex that is held during a call to the cluster stops virtual time, and the test hangs. Suppose that a handler
+// locks a mutex and writes to a table, and a second request waits for that mutex. The write needs time to pass, but
+// synctest does not advance the clock while a goroutine waits for a mutex. Release the mutex before the call, lock with
+// a channel of capacity 1, or test in real time. A read from a real socket stops the clock too.
+//
 // # Network
 //
-// The nodes have addresses that exist only in memory. An application that has its own server or dials other
-// nodes must use [Cluster.Network] or the streams of package clusterkit. Its traffic is then subject to Kill,
-// Partition, Cut and Delay too.
+// The nodes have addresses that exist only in memory. [Serve] serves a node's handler there, and a test reaches it with
+// [Cluster.HTTPClient] for HTTP and WebSockets, or with [Cluster.Dial] for gRPC.
+//
+// An application that dials other nodes must use [HTTPClient], [Network] or the streams of package clusterkit. Its
+// traffic is then subject to Kill, Partition, Cut and Delay too.
 package clustertest

@@ -53,7 +53,8 @@ func Serve(node *clusterkit.ClusterKit, handler http.Handler) (addr string) {
 	server.Protocols.SetHTTP2(true)
 	server.Protocols.SetUnencryptedHTTP2(true)
 	go func() {
-		if err := node.Serve(server, listener); !errors.Is(err, http.ErrServerClosed) && !m.network.hasCrashed() {
+		err := node.Serve(server, listener)
+		if !errors.Is(err, http.ErrServerClosed) && !errors.Is(err, net.ErrClosed) { // Kill closes the listener.
 			m.t.Errorf("clustertest: serve on %s: %v", addr, err)
 		}
 	}()

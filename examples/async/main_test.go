@@ -2,12 +2,14 @@ package main
 
 import (
 	"errors"
+	"fmt"
 	"strings"
 	"testing"
 	"time"
 
 	"github.com/skshohagmiah/clusterkit"
 	sdk "github.com/skshohagmiah/clusterkit/client"
+	"github.com/skshohagmiah/clusterkit/clustertest"
 	"github.com/skshohagmiah/clusterkit/examples/async/client"
 	"github.com/skshohagmiah/clusterkit/examples/internal/storetest"
 	"github.com/skshohagmiah/clusterkit/examples/internal/wire"
@@ -19,15 +21,15 @@ var must = storetest.Must
 // The tests of server-side cover the replication that both examples share.
 
 func TestAsync_PlannedChangesLoseNothing(t *testing.T) {
+	store := storetest.ThroughClient(t, open, client.New)
+	store.Promise = clustertest.SurvivesPlannedChanges
+	clustertest.CheckStore(t, store, clustertest.Volatile)
+}
+
+func TestAsync_ClosedClientRefusesWrites(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
-		c := storetest.Start(t, 3, open)
+		c := storetest.Start(t, 1, open)
 		kv := client.New(c.Client())
-		c.UnderLoad(storetest.PutWith(kv),
-			func() { must(t, c.Start(3, 4)) },
-			func() { must(t, c.Stop(0)) },
-			func() { c.Restart(0) },
-			func() { must(t, c.Node(1).Leave(t.Context())) },
-		)
 		must(t, kv.Close())
 		if err := kv.Set("k", "v"); !errors.Is(err, sdk.ErrClosed) {
 			t.Errorf("after Close: got %v", err)
@@ -40,8 +42,13 @@ func TestAsync_RestartedReplicaDoesNotCountAsLagging(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		c := storetest.Start(t, 3, open)
 		kv := client.New(c.Client())
-		c.UnderLoad(storetest.PutWith(kv), func() {})
-		time.Sleep(time.Second)
+		writeAndReplicate := func() {
+			for i := range 100 {
+				must(t, kv.Set(fmt.Sprint(i), "v"))
+			}
+			time.Sleep(time.Second)
+		}
+		writeAndReplicate()
 		must(t, c.Stop(2))
 		c.Restart(2)
 		c.WaitHealthy()
@@ -49,7 +56,7 @@ func TestAsync_RestartedReplicaDoesNotCountAsLagging(t *testing.T) {
 		c.Node(2).OnPartitionChange(func(partitionID string, _, copyTo *clusterkit.Node) {
 			t.Errorf("%s must copy %s again", copyTo.ID, partitionID)
 		})
-		c.UnderLoad(storetest.PutWith(kv), func() {})
+		writeAndReplicate()
 		must(t, kv.Close())
 	})
 }

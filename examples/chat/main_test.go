@@ -10,7 +10,6 @@ import (
 	"github.com/coder/websocket"
 
 	"github.com/skshohagmiah/clusterkit/clustertest"
-	"github.com/skshohagmiah/clusterkit/examples/internal/nodetest"
 	"github.com/skshohagmiah/clusterkit/internal/testutil/bubble"
 )
 
@@ -27,7 +26,7 @@ func connect(t *testing.T, c *cluster, node int) user {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 	t.Cleanup(cancel)
-	url, client := nodetest.Serve(t, c.Node(node), c.Network(node), c.App(node), false)
+	url, client := "http://"+clustertest.Serve(c.Node(node), c.App(node)), c.HTTPClient()
 	conn, _, err := websocket.Dial(ctx, url+"/rooms/lobby", &websocket.DialOptions{HTTPClient: client})
 	if err != nil {
 		t.Fatal(err)

@@ -13,7 +13,6 @@ import (
 
 	"github.com/skshohagmiah/clusterkit"
 	"github.com/skshohagmiah/clusterkit/clustertest"
-	"github.com/skshohagmiah/clusterkit/examples/internal/nodetest"
 	"github.com/skshohagmiah/clusterkit/internal/testutil/bubble"
 )
 
@@ -97,7 +96,7 @@ func TestConnect_CallsRunOnTheOwner(t *testing.T) {
 				owner := ownerOf(t, c, "lobby")
 				ownerID := c.Node(owner).GetMyNodeID()
 				clientFor := func(node int, method string) *connect.Client[text, text] {
-					url, client := nodetest.Serve(t, c.Node(node), c.Network(node), c.App(node), protocol.http2)
+					url, client := serve(c, node, protocol.http2)
 					return connect.NewClient[text, text](client, url+"/rooms.v1.Rooms/"+method, protocol.option)
 				}
 				for node := range c.Len() {
@@ -153,4 +152,14 @@ func checkBidiStream(ctx context.Context, t *testing.T, client *connect.Client[t
 	if _, err := stream.Receive(); closeErr != nil || !errors.Is(err, io.EOF) {
 		t.Errorf("the stream ended with %v", errors.Join(closeErr, err))
 	}
+}
+
+// serve returns the URL of a node's handler, and a client that speaks only HTTP/1.1 or only HTTP/2.
+func serve[A http.Handler](c *clustertest.Cluster[A], node int, http2 bool) (string, *http.Client) {
+	var protocols http.Protocols
+	protocols.SetHTTP1(!http2)
+	protocols.SetUnencryptedHTTP2(http2)
+	client := c.HTTPClient()
+	client.Transport.(*http.Transport).Protocols = &protocols
+	return "http://" + clustertest.Serve(c.Node(node), c.App(node)), client
 }

@@ -3,7 +3,6 @@ package interop
 import (
 	"context"
 	"net/http"
-	"strings"
 	"testing"
 	"time"
 
@@ -17,7 +16,6 @@ import (
 
 	"github.com/skshohagmiah/clusterkit"
 	"github.com/skshohagmiah/clusterkit/clustertest"
-	"github.com/skshohagmiah/clusterkit/examples/internal/nodetest"
 	"github.com/skshohagmiah/clusterkit/internal/testutil/bubble"
 )
 
@@ -38,9 +36,9 @@ func TestGRPC_CallsRunOnTheOwner(t *testing.T) {
 		defer cancel()
 		owner := ownerOf(t, c, "lobby")
 		for node := range c.Len() {
-			url, _ := nodetest.Serve(t, c.Node(node), c.Network(node), c.App(node), true)
-			conn, err := grpc.NewClient("passthrough:///"+strings.TrimPrefix(url, "http://"),
-				grpc.WithContextDialer(c.Network(node).DialContext),
+			addr := clustertest.Serve(c.Node(node), c.App(node))
+			conn, err := grpc.NewClient("passthrough:///"+addr,
+				grpc.WithContextDialer(c.Dial),
 				grpc.WithTransportCredentials(insecure.NewCredentials()))
 			if err != nil {
 				t.Fatal(err)

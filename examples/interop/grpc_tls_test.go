@@ -2,7 +2,6 @@ package interop
 
 import (
 	"context"
-	"fmt"
 	"net/http"
 	"testing"
 	"time"
@@ -38,22 +37,14 @@ func TestGRPC_ConnectsToServeOverTLSWithItsRole(t *testing.T) {
 		defer cancel()
 		onOwner := &grpc_health_v1.HealthCheckRequest{Service: c.Node(ownerOf(t, c, "lobby")).GetMyNodeID()}
 		for node := range c.Len() {
-			addr := fmt.Sprintf("10.0.0.%d:443", node+1)
-			listener, err := c.Network(node).Listen(addr)
-			if err != nil {
-				t.Fatal(err)
-			}
-			server := &http.Server{Handler: c.App(node), ReadHeaderTimeout: time.Minute}
-			go func() { _ = c.Node(node).Serve(server, listener) }()
-			defer server.Close()
-
+			addr := clustertest.Serve(c.Node(node), c.App(node))
 			for role, want := range map[string]codes.Code{"member": codes.OK, "guest": codes.PermissionDenied} {
 				ca, cert, key := files.Paths(files.IssueRole(t, role))
 				config, err := certs.LoadClientConfig(ca, cert, key, certs.DefaultDomain)
 				if err != nil {
 					t.Fatal(err)
 				}
-				conn, err := grpc.NewClient("passthrough:///"+addr, grpc.WithContextDialer(c.Network(node).DialContext),
+				conn, err := grpc.NewClient("passthrough:///"+addr, grpc.WithContextDialer(c.Dial),
 					grpc.WithTransportCredentials(credentials.NewTLS(config)))
 				if err != nil {
 					t.Fatal(err)

@@ -22,7 +22,6 @@ import (
 
 	"github.com/skshohagmiah/clusterkit"
 	"github.com/skshohagmiah/clusterkit/clustertest"
-	"github.com/skshohagmiah/clusterkit/examples/internal/nodetest"
 	"github.com/skshohagmiah/clusterkit/internal/testutil/bubble"
 )
 
@@ -85,9 +84,9 @@ const retryPolicy = `{"methodConfig": [{"name": [{}], "retryPolicy": {"maxAttemp
 type waitingCluster = *clustertest.Cluster[waitingNode]
 
 func dialGRPC(t *testing.T, c waitingCluster, node int, options ...grpc.DialOption) grpc_health_v1.HealthClient {
-	url, _ := nodetest.Serve(t, c.Node(node), c.Network(node), c.App(node), true)
-	conn, err := grpc.NewClient("passthrough:///"+strings.TrimPrefix(url, "http://"), append(options,
-		grpc.WithContextDialer(c.Network(node).DialContext),
+	addr := clustertest.Serve(c.Node(node), c.App(node))
+	conn, err := grpc.NewClient("passthrough:///"+addr, append(options,
+		grpc.WithContextDialer(c.Dial),
 		grpc.WithTransportCredentials(insecure.NewCredentials()))...)
 	if err != nil {
 		t.Fatal(err)
@@ -113,7 +112,7 @@ func callsThrough(t *testing.T, c waitingCluster, node int) map[string]func(cont
 		},
 	}
 	for _, http2 := range []bool{false, true} {
-		url, client := nodetest.Serve(t, c.Node(node), c.Network(node), c.App(node), http2)
+		url, client := serve(c, node, http2)
 		protocols := map[string]connect.ClientOption{
 			"Connect": connect.WithProtoJSON(), "gRPC-Web": connect.WithGRPCWeb(),
 		}

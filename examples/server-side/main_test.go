@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/skshohagmiah/clusterkit"
+	"github.com/skshohagmiah/clusterkit/clustertest"
 	"github.com/skshohagmiah/clusterkit/examples/internal/kvapi"
 	"github.com/skshohagmiah/clusterkit/examples/internal/storetest"
 	"github.com/skshohagmiah/clusterkit/examples/internal/wire"
@@ -42,26 +43,15 @@ func wantConverged(t *testing.T, c storetest.Cluster) {
 	}
 }
 
-func put(t *testing.T, c storetest.Cluster, node int, key, value string) (err error) {
-	if value == "" {
-		_, err = c.App(node).Delete(t.Context(), key)
-	} else {
-		_, err = c.App(node).Set(t.Context(), key, []byte(value))
-	}
+func put(t *testing.T, c storetest.Cluster, node int, key, value string) error {
+	_, err := c.App(node).Set(t.Context(), key, []byte(value))
 	return err
 }
 
 func TestServerSide_PlannedChangesLoseNothing(t *testing.T) {
-	bubble.Test(t, func(t *testing.T) {
-		c := storetest.Start(t, 3, open)
-		c.UnderLoad(func(key, value string) error { return put(t, c, 2, key, value) },
-			func() { must(t, c.Start(3, 4)) },
-			func() { must(t, c.Stop(0)) },
-			func() { c.Restart(0) },
-			func() { must(t, c.Node(1).Leave(t.Context())) },
-		)
-		wantConverged(t, c)
-	})
+	store := storetest.ThroughNodes(t, open)
+	store.Promise = clustertest.SurvivesPlannedChanges
+	clustertest.CheckStore(t, store, clustertest.Volatile)
 }
 
 // Each follower has a write that the other lacks, so one has more than the next primary.

@@ -1,6 +1,7 @@
 package main
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"math"
@@ -9,6 +10,7 @@ import (
 	"time"
 
 	"github.com/skshohagmiah/clusterkit"
+	"github.com/skshohagmiah/clusterkit/clustertest"
 	"github.com/skshohagmiah/clusterkit/examples/internal/storetest"
 	"github.com/skshohagmiah/clusterkit/examples/internal/wire"
 	"github.com/skshohagmiah/clusterkit/examples/sync/client"
@@ -32,31 +34,11 @@ func wantValue(t *testing.T, kv *client.Client, key, want string) {
 }
 
 func TestSync_KeepsEveryWriteThroughOneFailureAtATime(t *testing.T) {
-	bubble.Test(t, func(t *testing.T) {
-		c, kv := start(t, 3)
-		written := c.UnderLoad(storetest.PutWith(kv),
-			func() { must(t, c.Start(3, 4)) },
-			func() { c.Kill(0) },
-			func() { c.Restart(0) },
-			func() { c.Restart(1) },
-			func() { c.Partition(2) },
-			c.Heal,
-			func() { must(t, c.Stop(3)) },
-			func() { c.Restart(3) },
-			func() { must(t, c.Node(4).Leave(t.Context())) },
-		)
-		for key, value := range written {
-			p, nodes := c.Locate(key)
-			copies := 0
-			for _, node := range nodes {
-				if record, ok := c.Merge(node, p)[key]; ok && record.Value == value {
-					copies++
-				}
-			}
-			if copies < 2 {
-				t.Fatalf("%s is on %d nodes, want at least 2", key, copies)
-			}
-		}
+	t.Run("client", func(t *testing.T) {
+		clustertest.CheckStore(t, storetest.ThroughClient(t, open, client.New), clustertest.Volatile)
+	})
+	t.Run("nodes", func(t *testing.T) {
+		clustertest.CheckStore(t, storetest.ThroughNodes(t, open), clustertest.Volatile)
 	})
 }
 
@@ -148,17 +130,49 @@ func TestSync_LoneNodeRefusesWrites(t *testing.T) {
 	})
 }
 
-func TestSync_KeepsWritesWhenTheClusterShrinks(t *testing.T) {
+// startWithGap starts three nodes, and stores a write whose quorum were the nodes 1 and 2.
+func startWithGap(t *testing.T) (storetest.Cluster, *client.Client) {
+	c, kv := start(t, 3)
+	p, _ := c.Locate("k")
+	for _, node := range []int{1, 2} {
+		c.Merge(node, p, wire.Record{Key: "k", Value: "v", Exists: true, Version: 1})
+	}
+	return c, kv
+}
+
+func TestSync_RefusesToShrinkFromThreeNodesToOne(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
-		c, kv := start(t, 3)
-		p, _ := c.Locate("k")
-		leaving := []int{1, 2} // They were the quorum of a write.
-		for _, node := range leaving {
-			c.Merge(node, p, wire.Record{Key: "k", Value: "v", Exists: true, Version: 1})
+		c, kv := startWithGap(t)
+		ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+		defer cancel()
+		results := make(chan error)
+		for _, node := range []int{1, 2} {
+			go func() { results <- c.Node(node).Leave(ctx) }()
 		}
-		for _, node := range leaving {
-			must(t, c.Node(node).Leave(t.Context()))
-		}
+		err := errors.Join(<-results, <-results)
+		t.Log(err)
 		wantValue(t, kv, "k", "v")
+		if err == nil {
+			t.Error("both nodes have left")
+		}
+		must(t, kv.Set("k", "still writable"))
 	})
+}
+
+func TestSync_TwoRemainingNodesEachGetEveryWrite(t *testing.T) {
+	for name, remove := range map[string]func(*clusterkit.ClusterKit, context.Context) error{
+		"leave": (*clusterkit.ClusterKit).Leave, "stop": (*clusterkit.ClusterKit).Shutdown,
+	} {
+		t.Run(name, func(t *testing.T) {
+			bubble.Test(t, func(t *testing.T) {
+				c, _ := startWithGap(t)
+				must(t, remove(c.Node(2), t.Context()))
+				time.Sleep(2 * mergeInterval)
+				p, _ := c.Locate("k")
+				if got := c.Merge(0, p)["k"]; got.Value != "v" {
+					t.Errorf("node 0 has %+v, so the write would end with node 1", got)
+				}
+			})
+		})
+	}
 }

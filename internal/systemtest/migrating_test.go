@@ -12,7 +12,6 @@ import (
 	"github.com/skshohagmiah/clusterkit"
 	"github.com/skshohagmiah/clusterkit/clustertest"
 	"github.com/skshohagmiah/clusterkit/internal/testutil/bubble"
-	"github.com/skshohagmiah/clusterkit/internal/testutil/simnet"
 )
 
 // DistributedKV is the complete example of the original README, with its migration hook. The comments that start
@@ -138,14 +137,13 @@ func newDistributedKV(ck *clusterkit.ClusterKit, client *http.Client) *Distribut
 func TestOriginalExample_LosesNoKeyThroughJoinAndKill(t *testing.T) {
 	const keys = 300
 	bubble.Test(t, func(t *testing.T) {
-		var network clusterkit.Network // of the node that starts
 		c := clustertest.NewCluster(t, 0, func(ck *clusterkit.ClusterKit) *DistributedKV {
-			return newDistributedKV(ck, clientOn(network))
+			return newDistributedKV(ck, clustertest.HTTPClient(ck))
 		}, func(_ int, o *clusterkit.Options) {
-			network, o.Config = o.Network, nil
+			o.Config = nil
 			o.Storage = clusterkit.StorageVolatile // Changed: a restart loses the map.
 		})
-		client := clientOn(simnet.Of(c).Host("10.0.1.1"))
+		client := c.HTTPClient()
 		join := func() {
 			c.Restart(c.Len())
 			ck := c.Node(c.Len() - 1)

@@ -3,13 +3,13 @@ package storetest
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"maps"
-	"sync"
 	"testing"
-	"time"
 
 	"github.com/skshohagmiah/clusterkit"
+	sdk "github.com/skshohagmiah/clusterkit/client"
 	"github.com/skshohagmiah/clusterkit/clustertest"
 	"github.com/skshohagmiah/clusterkit/examples/internal/mapstore"
 	"github.com/skshohagmiah/clusterkit/examples/internal/wire"
@@ -23,7 +23,11 @@ type Cluster struct {
 
 // Start starts a cluster. Call it inside a bubble.
 func Start(t *testing.T, nodes int, open mapstore.OpenFunc, options ...clustertest.Option) Cluster {
-	setup := func(ck *clusterkit.ClusterKit) mapstore.API {
+	return Cluster{clustertest.NewCluster(t, nodes, setup(t, open), append(options, clustertest.Volatile)...), t}
+}
+
+func setup(t *testing.T, open mapstore.OpenFunc) func(*clusterkit.ClusterKit) mapstore.API {
+	return func(ck *clusterkit.ClusterKit) mapstore.API {
 		ctx, cancel := context.WithCancel(context.Background())
 		go func() {
 			<-ck.Done()
@@ -33,8 +37,50 @@ func Start(t *testing.T, nodes int, open mapstore.OpenFunc, options ...clusterte
 		Must(t, err)
 		return api
 	}
-	volatile := func(_ int, o *clusterkit.Options) { o.Storage = clusterkit.StorageVolatile }
-	return Cluster{clustertest.NewCluster(t, nodes, setup, append(options, volatile)...), t}
+}
+
+// ThroughNodes describes an example whose requests arrive at any node, as those of the HTTP API do.
+func ThroughNodes(t *testing.T, open mapstore.OpenFunc) clustertest.Store[mapstore.API] {
+	return clustertest.Store[mapstore.API]{
+		Setup: setup(t, open),
+		Write: func(api mapstore.API, ctx context.Context, key, value string) error {
+			_, err := api.Set(ctx, key, []byte(value))
+			return err
+		},
+		Read: func(api mapstore.API, ctx context.Context, key string) (string, bool, error) {
+			value, found, err := api.Get(ctx, key)
+			return string(value), found, err
+		},
+		Delete: func(api mapstore.API, ctx context.Context, key string) error {
+			_, err := api.Delete(ctx, key)
+			return err
+		},
+	}
+}
+
+// ThroughClient describes an example whose requests come from its Go client, which chooses the nodes itself.
+func ThroughClient(
+	t *testing.T, open mapstore.OpenFunc, newClient func(*sdk.Client) *wire.Client,
+) clustertest.Store[mapstore.API] {
+	var kv *wire.Client
+	return clustertest.Store[mapstore.API]{
+		Setup: setup(t, open),
+		Connect: func(t *testing.T, cluster *clustertest.Cluster[mapstore.API]) {
+			kv = newClient(cluster.Client())
+			t.Cleanup(func() { Must(t, kv.Close()) })
+		},
+		Write: func(_ mapstore.API, ctx context.Context, key, value string) error {
+			return kv.SetContext(ctx, key, value)
+		},
+		Read: func(_ mapstore.API, ctx context.Context, key string) (string, bool, error) {
+			value, err := kv.GetContext(ctx, key)
+			if errors.Is(err, wire.ErrNotFound) {
+				return "", false, nil
+			}
+			return value, true, err
+		},
+		Delete: func(_ mapstore.API, ctx context.Context, key string) error { return kv.DeleteContext(ctx, key) },
+	}
 }
 
 // Must ends the test after an error.
@@ -66,57 +112,4 @@ func (c Cluster) Merge(node int, p *clusterkit.Partition, records ...wire.Record
 		return nil
 	}))
 	return all
-}
-
-// UnderLoad runs each event while it sets and deletes keys, and waits until the cluster is healthy. An empty value
-// stands for a delete. Every write must succeed. UnderLoad then reads all keys, and returns their values.
-func (c Cluster) UnderLoad(put func(key, value string) error, events ...func()) map[string]string {
-	const writers, interval = 4, 7 * time.Millisecond
-	var mu sync.Mutex
-	want := make(map[string]string)
-	ctx, stop := context.WithCancel(c.t.Context())
-	var running sync.WaitGroup
-	defer running.Wait()
-	defer stop()
-	for writer := range writers {
-		running.Go(func() {
-			for i := 0; wire.Sleep(ctx, interval); i++ {
-				key, value := fmt.Sprint(writer, "/", i), fmt.Sprint(i)
-				if i%3 == 0 {
-					key, value = fmt.Sprint(writer, "/", i/2), ""
-				}
-				if err := put(key, value); err != nil {
-					c.t.Errorf("write %s: %v", key, err)
-					return
-				}
-				mu.Lock()
-				want[key] = value
-				mu.Unlock()
-			}
-		})
-	}
-	for _, event := range events {
-		wire.Sleep(ctx, 30*interval)
-		event()
-		c.WaitHealthy()
-	}
-	stop()
-	running.Wait()
-	for key, value := range want {
-		got, found, err := c.App(c.Running()[0]).Get(c.t.Context(), key)
-		if err != nil || string(got) != value || found != (value != "") {
-			c.t.Fatalf("read %s: got %q, %v, %v, want %q", key, got, found, err, value)
-		}
-	}
-	return want
-}
-
-// PutWith adapts a client to UnderLoad.
-func PutWith(client *wire.Client) func(key, value string) error {
-	return func(key, value string) error {
-		if value == "" {
-			return client.Delete(key)
-		}
-		return client.Set(key, value)
-	}
 }

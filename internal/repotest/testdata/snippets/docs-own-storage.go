@@ -5,9 +5,11 @@ import (
 	"context"
 	"errors"
 	"log"
+	"testing"
 	"time"
 
 	"github.com/skshohagmiah/clusterkit"
+	"github.com/skshohagmiah/clusterkit/clustertest"
 )
 
 var (
@@ -24,3 +26,10 @@ var (
 		Send(ctx context.Context, replica clusterkit.Node, token clusterkit.FencingToken, change []byte) error
 	}
 )
+
+type KV struct{}
+
+func NewKV(*clusterkit.ClusterKit) *KV                        { return nil }
+func (*KV) Set(context.Context, string, string) error         { return nil }
+func (*KV) Get(context.Context, string) (string, bool, error) { return "", false, nil }
+func (*KV) Delete(context.Context, string) error              { return nil }
