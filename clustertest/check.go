@@ -47,8 +47,8 @@ type Store[A any] struct {
 	// Connect, if set, is called once, before the first request. Use it to create an outside client with
 	// [Cluster.Client] or [Cluster.HTTPClient], for Write, Read and Delete to use. Close that client in t.Cleanup.
 	Connect func(t *testing.T, cluster *Cluster[A])
-	// RealTime runs the check without virtual time, which takes a minute or more. Set it if the store uses real sockets,
-	// as for a database server, or holds a mutex while it waits for another node.
+	// RealTime runs the check without virtual time, which takes a minute or more. Set it if the store uses real
+	// sockets, as for a database server, or holds a mutex while it waits for another node.
 	RealTime bool
 }
 

@@ -195,9 +195,8 @@ func (c *checker[A]) do(request operation) *operation {
 	h := c.histories[o.key]
 	isWrong := o.isRead && o.err == nil && !h.allows(o) && (!c.mayLoseData || len(h.sources(o)) == 0)
 	c.mu.Unlock()
-	if isWrong {
-		c.explained.Do(func() { go c.explain(o) })
-		<-c.ctx.Done()
+	if isWrong && c.hasWrongRead.CompareAndSwap(false, true) {
+		c.explain(o)
 	}
 	return o
 }
@@ -258,16 +257,19 @@ func (c *checker[A]) call(p *process[A], o *operation) response {
 	ctx, cancel := context.WithTimeout(c.ctx, callTimeout)
 	defer cancel()
 	done := make(chan response, 1)
-	go func(request operation) {
+	request := *o
+	var running sync.WaitGroup // A call that does not return in time is abandoned.
+	running.Go(func() {
 		defer func() {
 			if r := recover(); r != nil && !p.network.hasCrashed() {
 				c.fail(fmt.Sprintf("a %s of %q has panicked: %v", request.verb(), o.key, r), o, string(debug.Stack()))
 			}
 		}()
 		done <- c.store.execute(ctx, p.app, request)
-	}(*o)
+	})
 	select {
 	case result := <-done:
+		running.Wait()
 		if !p.network.hasCrashed() { // The goroutines of a killed node continue here, but no client would hear them.
 			return result
 		}

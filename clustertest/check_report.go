@@ -23,7 +23,7 @@ const (
 	ruleOrder          rule = "Give each value a version, and let only a newer version replace it." + sectionWrite
 	ruleAcknowledge    rule = "Acknowledge a write only if each replica has it or is out: " +
 		"send it with Replicate, and return every error." + sectionWrite
-	ruleOwnKey rule = "Call Write instead of checking IsPrimary, because the partition can move meanwhile. " +
+	ruleOwnKey rule = "Call Write instead of checking IsPrimary, because the partition can move during a write. " +
 		"If you replicate later, finish that in RoleRevoked." + sectionWrite
 	ruleForwardOnce rule = "Forward a request at most once, or use a route." + sectionWrite
 	ruleFinishCopy  rule = "Finish the copy before the hook returns, and report a copy that has failed." + sectionCopy
@@ -54,7 +54,7 @@ type anomaly struct {
 	rereads []*operation
 }
 
-// missed returns the operation that the read contradicts, or nil if nobody has written its value.
+// missed returns the operation that the read contradicts, or nil if no client has written its value.
 func (a anomaly) missed() *operation {
 	sources := a.history.sources(a.read)
 	if len(sources) == 0 {

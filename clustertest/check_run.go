@@ -39,8 +39,8 @@ type checker[A any] struct {
 	cancel context.CancelCauseFunc
 	// names numbers the keys and the values, so that each is unique.
 	names atomic.Int64
-	// explained selects the first wrong read for the report.
-	explained sync.Once
+	// hasWrongRead selects the first wrong read for the report.
+	hasWrongRead atomic.Bool
 
 	mu sync.Mutex
 	// serving holds the nodes that the clients call.

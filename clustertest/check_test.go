@@ -60,6 +60,9 @@ func TestCheckStore_WeakerPromiseExcusesOnlyFailures(t *testing.T) {
 func TestCheckStore_FailsAStoreThatDoesNotWork(t *testing.T) {
 	t.Parallel()
 	refusal := errors.New("refused")
+	deletesWith := func(f func() error) func(*Store[*kv]) {
+		return func(s *Store[*kv]) { s.Delete = func(*kv, context.Context, string) error { return f() } }
+	}
 	for want, spoil := range map[string]func(*Store[*kv]){
 		"set Setup, Write":     func(s *Store[*kv]) { s.Read = nil },
 		"use SurvivesFailures": func(s *Store[*kv]) { s.Promise = 7 },
@@ -72,10 +75,10 @@ func TestCheckStore_FailsAStoreThatDoesNotWork(t *testing.T) {
 		"no client has written": func(s *Store[*kv]) {
 			s.Read = func(*kv, context.Context, string) (string, bool, error) { return "other", true, nil }
 		},
-		"each delete of":   func(s *Store[*kv]) { s.Delete = func(*kv, context.Context, string) error { return refusal } },
-		"its delete was":   func(s *Store[*kv]) { s.Delete = func(*kv, context.Context, string) error { return nil } },
-		"has not returned": func(s *Store[*kv]) { s.Delete = func(*kv, context.Context, string) error { select {} } },
-		"panicked: bug":    func(s *Store[*kv]) { s.Delete = func(*kv, context.Context, string) error { panic("bug") } },
+		"each delete of":   deletesWith(func() error { return refusal }),
+		"its delete was":   deletesWith(func() error { return nil }),
+		"has not returned": deletesWith(func() error { select {} }),
+		"panicked: bug":    deletesWith(func() error { panic("bug") }),
 		"has not settled": func(s *Store[*kv]) {
 			s.Setup = func(ck *clusterkit.ClusterKit) *kv {
 				if ck.GetMyNodeID() == nodeID(checkedNodes) {

@@ -26,7 +26,9 @@ type machine struct {
 	t       testing.TB
 	ip      string
 	network *processNetwork
-	servers atomic.Int32
+	// ports counts the calls of Serve.
+	ports   atomic.Int32
+	servers sync.WaitGroup
 }
 
 // Serve serves a handler on a node until that node stops, and returns the address as host:port. It uses
@@ -43,7 +45,7 @@ type machine struct {
 func Serve(node *clusterkit.ClusterKit, handler http.Handler) (addr string) {
 	m := machineOf(node)
 	m.t.Helper()
-	addr = net.JoinHostPort(m.ip, strconv.Itoa(firstServerPort+int(m.servers.Add(1))-1))
+	addr = net.JoinHostPort(m.ip, strconv.Itoa(firstServerPort+int(m.ports.Add(1))-1))
 	listener, err := m.network.Listen(addr)
 	if err != nil {
 		m.t.Fatalf("clustertest: serve on %s: %v", addr, err)
@@ -52,12 +54,12 @@ func Serve(node *clusterkit.ClusterKit, handler http.Handler) (addr string) {
 	server.Protocols.SetHTTP1(true)
 	server.Protocols.SetHTTP2(true)
 	server.Protocols.SetUnencryptedHTTP2(true)
-	go func() {
+	m.servers.Go(func() {
 		err := node.Serve(server, listener)
 		if !errors.Is(err, http.ErrServerClosed) && !errors.Is(err, net.ErrClosed) { // Kill closes the listener.
 			m.t.Errorf("clustertest: serve on %s: %v", addr, err)
 		}
-	}()
+	})
 	return addr
 }
 
@@ -105,10 +107,15 @@ func (c *Cluster[A]) register(node *clusterkit.ClusterKit, ip string, network *p
 	machines.Store(node, &machine{t: c.t, ip: ip, network: network})
 }
 
+// unregister ends the servers of all nodes, including those of a node that never started.
 func (c *Cluster[A]) unregister() {
 	c.mu.Lock()
-	defer c.mu.Unlock()
-	for _, node := range c.registered {
+	nodes := c.registered
+	c.mu.Unlock()
+	for _, node := range nodes {
+		m := machineOf(node)
+		m.network.crash()
+		m.servers.Wait()
 		machines.Delete(node)
 	}
 }

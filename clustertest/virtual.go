@@ -7,6 +7,7 @@ import (
 	"regexp"
 	"runtime"
 	"strings"
+	"sync"
 	"sync/atomic"
 	"testing"
 	"time"
@@ -31,10 +32,11 @@ var stallingStack = regexp.MustCompile(
 
 // inVirtualTime returns the result of a test that runs in a synctest bubble. It deals with two habits of code that was
 // not written for a bubble: it tolerates goroutines that never exit, and returns an error if virtual time stops.
-func inVirtualTime(t *testing.T, patience time.Duration, test func(*testing.T) error) error {
+func inVirtualTime(t *testing.T, timeout time.Duration, test func(*testing.T) error) error {
 	var hasAdvanced atomic.Bool
 	result := make(chan error, 1)
-	go func() {
+	var run sync.WaitGroup // A bubble whose time has stopped is abandoned.
+	run.Go(func() {
 		outcome := make(chan error, 1)
 		defer func() {
 			if r := recover(); r != nil && !strings.Contains(fmt.Sprint(r), "blocked goroutines remain") {
@@ -46,20 +48,23 @@ func inVirtualTime(t *testing.T, patience time.Duration, test func(*testing.T) e
 			err := errors.New("the check has ended early: see the error above")
 			defer func() { outcome <- err }()
 			ctx, cancel := context.WithCancel(context.Background())
+			var beats sync.WaitGroup
+			t.Cleanup(beats.Wait)
 			t.Cleanup(cancel)
-			go func() {
+			beats.Go(func() {
 				for wakeup.Sleep(ctx, heartbeat) {
 					hasAdvanced.Store(true)
 				}
-			}()
+			})
 			err = test(t)
 		})
-	}()
+	})
 	for stalls := 0; stalls < stallChecks; stalls++ {
 		select {
 		case err := <-result:
+			run.Wait()
 			return err
-		case <-time.After(patience / stallChecks):
+		case <-time.After(timeout / stallChecks):
 		}
 		if hasAdvanced.Swap(false) {
 			stalls = 0
