@@ -12,6 +12,7 @@ import (
 	"github.com/skshohagmiah/clusterkit"
 	"github.com/skshohagmiah/clusterkit/clustertest"
 	"github.com/skshohagmiah/clusterkit/internal/testutil/bubble"
+	"github.com/skshohagmiah/clusterkit/internal/testutil/simnet"
 )
 
 // DistributedKV is the complete example of the original README, with its migration hook. The comments that start
@@ -137,13 +138,14 @@ func newDistributedKV(ck *clusterkit.ClusterKit, client *http.Client) *Distribut
 func TestOriginalExample_LosesNoKeyThroughJoinAndKill(t *testing.T) {
 	const keys = 300
 	bubble.Test(t, func(t *testing.T) {
+		var network clusterkit.Network // of the node that starts
 		c := clustertest.NewCluster(t, 0, func(ck *clusterkit.ClusterKit) *DistributedKV {
-			return newDistributedKV(ck, clustertest.HTTPClient(ck))
+			return newDistributedKV(ck, clientOn(network))
 		}, func(_ int, o *clusterkit.Options) {
-			o.Config = nil
+			network, o.Config = o.Network, nil
 			o.Storage = clusterkit.StorageVolatile // Changed: a restart loses the map.
 		})
-		client := c.HTTPClient()
+		client := clientOn(simnet.Of(c).Host("10.0.1.1"))
 		join := func() {
 			c.Restart(c.Len())
 			ck := c.Node(c.Len() - 1)
