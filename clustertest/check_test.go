@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/skshohagmiah/clusterkit"
+	"github.com/skshohagmiah/clusterkit/internal/testutil/bubble"
 )
 
 func wantFailure(t *testing.T, err error, want string) {
@@ -19,10 +20,19 @@ func wantFailure(t *testing.T, err error, want string) {
 	t.Log(err)
 }
 
+func skipInShortRaceRun(t *testing.T) {
+	if bubble.RaceEnabled && testing.Short() {
+		t.Skip("the race detector makes each check slow, so a short run has only one")
+	}
+}
+
 // After a change of the check, run this test with -count 50.
 func TestCheckStore_PassesACorrectStore(t *testing.T) {
 	t.Parallel()
-	t.Run("durable", func(t *testing.T) { CheckStore(t, kvStore(noFault)) })
+	t.Run("durable", func(t *testing.T) {
+		skipInShortRaceRun(t)
+		CheckStore(t, kvStore(noFault))
+	})
 	t.Run("volatile", func(t *testing.T) {
 		store := kvStore(noFault)
 		store.Close = nil
@@ -31,6 +41,7 @@ func TestCheckStore_PassesACorrectStore(t *testing.T) {
 }
 
 func TestCheckStore_NamesTheRuleOfEachFault(t *testing.T) {
+	skipInShortRaceRun(t)
 	t.Parallel()
 	for f, want := range map[fault]rule{
 		writeStaysOnReplica: ruleWriteOnPrimary,
@@ -50,6 +61,7 @@ func TestCheckStore_NamesTheRuleOfEachFault(t *testing.T) {
 }
 
 func TestCheckStore_WeakerPromiseExcusesOnlyFailures(t *testing.T) {
+	skipInShortRaceRun(t)
 	t.Parallel()
 	losesInFailure, losesInJoin := kvStore(forgetsOnRestart), kvStore(copiesInBackground)
 	losesInFailure.Promise, losesInJoin.Promise = SurvivesPlannedChanges, SurvivesPlannedChanges
@@ -58,6 +70,7 @@ func TestCheckStore_WeakerPromiseExcusesOnlyFailures(t *testing.T) {
 }
 
 func TestCheckStore_FailsAStoreThatDoesNotWork(t *testing.T) {
+	skipInShortRaceRun(t)
 	t.Parallel()
 	refusal := errors.New("refused")
 	deletesWith := func(f func() error) func(*Store[*kv]) {

@@ -400,6 +400,9 @@ func TestRestart_KeepsTheAddressesOfANode(t *testing.T) {
 }
 
 func TestCheckStore_PassesATable(t *testing.T) {
+	if bubble.RaceEnabled && testing.Short() {
+		t.Skip("the race detector makes it slow")
+	}
 	t.Parallel()
 	testUsers(t)
 }
