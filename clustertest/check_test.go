@@ -1,0 +1,141 @@
+package clustertest
+
+import (
+	"context"
+	"errors"
+	"strings"
+	"sync"
+	"testing"
+	"time"
+
+	"github.com/skshohagmiah/clusterkit"
+	"github.com/skshohagmiah/clusterkit/internal/testutil/bubble"
+)
+
+func wantFailure(t *testing.T, err error, want string) {
+	t.Helper()
+	if err == nil || !strings.Contains(err.Error(), want) {
+		t.Fatalf("want a failure with %q, got: %v", want, err)
+	}
+	t.Log(err)
+}
+
+func skipInShortRaceRun(t *testing.T) {
+	if bubble.RaceEnabled && testing.Short() {
+		t.Skip("the race detector makes each check slow, so a short run has only one")
+	}
+}
+
+// After a change of the check, run this test with -count 50.
+func TestCheckStore_PassesACorrectStore(t *testing.T) {
+	t.Parallel()
+	t.Run("durable", func(t *testing.T) {
+		skipInShortRaceRun(t)
+		CheckStore(t, kvStore(noFault))
+	})
+	t.Run("volatile", func(t *testing.T) {
+		store := kvStore(noFault)
+		store.Close = nil
+		CheckStore(t, store, Volatile)
+	})
+}
+
+func TestCheckStore_NamesTheRuleOfEachFault(t *testing.T) {
+	skipInShortRaceRun(t)
+	t.Parallel()
+	for f, want := range map[fault]rule{
+		writeStaysOnReplica: ruleWriteOnPrimary,
+		writesAreUnordered:  ruleOrder,
+		readsAnyNode:        ruleReadOnPrimary,
+		ignoresSendErrors:   ruleAcknowledge,
+		copiesInBackground:  ruleFinishCopy,
+		copyOverwrites:      ruleMergeCopy,
+		movesBetweenLookups: ruleOwnKey,
+		forwardsAgain:       ruleForwardOnce,
+		copyKeepsDeleted:    ruleCopyDeletes,
+		skipsWaitVersion:    ruleMergeCopy,
+		forgetsOnRestart:    ruleStorage,
+	} {
+		t.Run(string(f), func(t *testing.T) { wantFailure(t, checkStore(t, kvStore(f)), string(want)) })
+	}
+}
+
+func TestCheckStore_WeakerPromiseExcusesOnlyFailures(t *testing.T) {
+	skipInShortRaceRun(t)
+	t.Parallel()
+	losesInFailure, losesInJoin := kvStore(forgetsOnRestart), kvStore(copiesInBackground)
+	losesInFailure.Promise, losesInJoin.Promise = SurvivesPlannedChanges, SurvivesPlannedChanges
+	CheckStore(t, losesInFailure)
+	wantFailure(t, checkStore(t, losesInJoin), "was acknowledged")
+}
+
+func TestCheckStore_FailsAStoreThatDoesNotWork(t *testing.T) {
+	skipInShortRaceRun(t)
+	t.Parallel()
+	refusal := errors.New("refused")
+	deletesWith := func(f func() error) func(*Store[*kv]) {
+		return func(s *Store[*kv]) { s.Delete = func(*kv, context.Context, string) error { return f() } }
+	}
+	for want, spoil := range map[string]func(*Store[*kv]){
+		"set Setup, Write":     func(s *Store[*kv]) { s.Read = nil },
+		"use SurvivesFailures": func(s *Store[*kv]) { s.Promise = 7 },
+		"each write of": func(s *Store[*kv]) {
+			s.Write = func(*kv, context.Context, string, string) error { return refusal }
+		},
+		"each read of": func(s *Store[*kv]) {
+			s.Read = func(*kv, context.Context, string) (string, bool, error) { return "", false, refusal }
+		},
+		"no client has written": func(s *Store[*kv]) {
+			s.Read = func(*kv, context.Context, string) (string, bool, error) { return "other", true, nil }
+		},
+		"each delete of":   deletesWith(func() error { return refusal }),
+		"its delete was":   deletesWith(func() error { return nil }),
+		"has not returned": deletesWith(func() error { select {} }),
+		"panicked: bug":    deletesWith(func() error { panic("bug") }),
+		"has not settled": func(s *Store[*kv]) {
+			s.Setup = func(ck *clusterkit.ClusterKit) *kv {
+				if ck.GetMyNodeID() == nodeID(checkedNodes) {
+					ck.OnTransition(func(context.Context, clusterkit.Transition) error { return refusal })
+				}
+				return kvStore(noFault).Setup(ck)
+			}
+		},
+	} {
+		t.Run(want, func(t *testing.T) {
+			store := kvStore(noFault)
+			spoil(&store)
+			wantFailure(t, checkStore(t, store), want)
+		})
+	}
+}
+
+func TestCheckStore_ReportsAMutexThatStopsVirtualTime(t *testing.T) {
+	var mu sync.Mutex
+	ended := make(chan struct{})
+	mu.Lock()
+	err := inVirtualTime(t, time.Second, func(t *testing.T) error {
+		t.Cleanup(func() { close(ended) })
+		mu.Lock()
+		defer mu.Unlock()
+		return nil
+	})
+	mu.Unlock()
+	<-ended
+	wantFailure(t, err, "clustertest/check_test.go") // The stack shows who waits.
+}
+
+func TestCheckStore_AllowsThatMutexInRealTime(t *testing.T) {
+	if testing.Short() {
+		t.Skip("it takes about a minute")
+	}
+	var mu sync.Mutex
+	store := kvStore(noFault)
+	store.RealTime = true
+	store.Write = func(s *kv, ctx context.Context, key, value string) error {
+		mu.Lock()
+		time.Sleep(time.Millisecond)
+		mu.Unlock()
+		return s.set(ctx, key, value)
+	}
+	CheckStore(t, store)
+}
