@@ -36,7 +36,7 @@ func runWithFarNode(t *testing.T, test func(c *farCluster)) {
 			node.OnSplit(func(context.Context, clusterkit.Split) error { return nil })
 			c.must(replica.Configure(node, replica.NodeOptions{LogBytes: 32 << 20}))
 			return replica.New[int](node, "numbers", replica.Options{})
-		})
+		}, func(_ int, o *clusterkit.Options) { o.MinCopyTime = -1 }) // The hook only counts.
 		time.Sleep(time.Second) // The hooks of the first copies are notified in virtual time.
 		c.copies.Store(0)
 		c.Delay(farNode, 80*time.Millisecond)
