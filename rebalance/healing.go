@@ -50,7 +50,12 @@ func healDelay(in *Input, n *topology.Node) time.Duration {
 // copiesAllOnReturn reports whether a restart of n costs as much as its replacement: its data is volatile, or its only
 // store is OnPartitionChange, which cannot tell a replica that catches up from a new one.
 func copiesAllOnReturn(n *topology.Node) bool {
-	return n.Storage == topology.StorageVolatile || (n.Hooks == topology.HookPartitionChange && len(n.Stores) == 0)
+	return n.Storage == topology.StorageVolatile || hasOnlyChangeHook(n)
+}
+
+// hasOnlyChangeHook reports whether OnPartitionChange is the only store of n.
+func hasOnlyChangeHook(n *topology.Node) bool {
+	return n.Hooks == topology.HookPartitionChange && len(n.Stores) == 0
 }
 
 // isPlannedStop reports whether n is down after a graceful stop or an announced restart.

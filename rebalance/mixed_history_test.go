@@ -172,7 +172,7 @@ func (h *mixedHistory) checkPreviewAgrees() {
 		return n.State != topology.NodeActive || n.RestartTTL != 0 || n.Impaired()
 	}
 	isCatchingUp := func(p *topology.Partition) bool { return p.Primary == "" || p.InSync() < len(p.Replicas) }
-	awaitsJoins := (&Input{Memory: h.memory, Now: h.now}).expectsJoin(new(Output))
+	awaitsJoins := (&Input{Topology: h.topo, Memory: h.memory, Now: h.now}).expectsJoin(new(Output))
 	if awaitsJoins || h.topo.Pause != nil || slices.ContainsFunc(h.topo.Nodes, isUnwell) ||
 		slices.ContainsFunc(h.topo.Partitions, isCatchingUp) {
 		return

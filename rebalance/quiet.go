@@ -42,7 +42,8 @@ const (
 // because each node would pass some on to the next, and each such move restarts jobs.
 //
 // The wait is twice the longest gap in the series. So there is none for a single node, and hardly any for nodes that
-// start together. After joins at 0 and 0.5 s, the roles wait until 1.5 s.
+// start together. After joins at 0 and 0.5 s, the roles wait until 1.5 s. They never wait in a program that has only
+// OnPartitionChange, because a role move runs none of its code.
 func (in *Input) expectsJoin(out *Output) bool {
 	var joins []time.Duration
 	for f, since := range in.Memory {
@@ -50,7 +51,8 @@ func (in *Input) expectsJoin(out *Output) bool {
 			joins = append(joins, since)
 		}
 	}
-	if len(joins) == 0 || in.SkipDelays {
+	followsRoles := func(n *topology.Node) bool { return !hasOnlyChangeHook(n) || len(n.Workloads) > 0 }
+	if len(joins) == 0 || in.SkipDelays || !slices.ContainsFunc(in.Topology.Nodes, followsRoles) {
 		return false
 	}
 	slices.Sort(joins)

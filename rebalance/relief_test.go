@@ -212,15 +212,22 @@ func TestJoin_RolesWaitOnlyInASeries(t *testing.T) {
 	for name, test := range map[string]struct {
 		joins     int
 		gap, wait time.Duration
+		hooks     topology.HookSet
 	}{
 		"one node":            {joins: 1},
 		"almost together":     {joins: 3, gap: 5 * ms, wait: 10 * ms},
 		"one after the other": {joins: 2, gap: 500 * ms, wait: time.Second},
+		"only the copy hook":  {joins: 2, gap: 500 * ms, hooks: topology.HookPartitionChange},
+		"a hook for roles":    {joins: 2, gap: 500 * ms, wait: time.Second, hooks: topology.HookTransition},
 		"a slow series":       {joins: 3, gap: 2 * time.Second, wait: joinSeriesGap},
 		"far apart":           {joins: 2, gap: joinSeriesGap + ms},
 		"an endless series":   {joins: 7, gap: 2 * time.Second},
 	} {
 		sim := newBalancedCluster(t, 32, 3, 3)
+		sim.customize = func(_ int, n *topology.Node) { n.Hooks = test.hooks }
+		for i := range 3 {
+			sim.editNode(i, func(n *topology.Node) { n.Hooks = test.hooks })
+		}
 		for i := range test.joins {
 			sim.advance(test.gap)
 			sim.join(3 + i)
