@@ -137,7 +137,7 @@ func (c *ClusterKit) WaitReady(ctx context.Context) error {
 // The handover gets 4.5 s. If that cuts off such a copy, OnTransition hooks or the writes of tables,
 // the error is ErrShutdownIncomplete. The error is the same if a job has not returned two seconds later.
 // Requests of up to three seconds end normally. Use Shutdown if hooks, jobs or requests need more time.
-// With an OnPartitionChange hook, both the 4.5 s and the ten seconds grow by Options.MinCopyTime.
+// With an OnPartitionChange hook, both the 4.5 s and the ten seconds grow by twice Options.MinCopyTime.
 //
 // Stop may be called more than once, before Start, and from a hook. It cancels the contexts of the
 // running hooks and waits two seconds for them. It then logs each hook that is still running.

@@ -25,9 +25,6 @@ import (
 // register its hooks after Start. After that time, it is taken for another build, which needs fewer hooks.
 const lateHookWait = 5 * time.Second
 
-// copyHooks are the kinds of hooks that copy data.
-const copyHooks = topology.HookPartitionChange | topology.HookTransition
-
 // unconfirmedCopy is a copy by ChangeFuncs whose end is unknown. The zero value means that there is none.
 type unconfirmedCopy struct {
 	source   copyID // the replica that the hooks were told to copy from
@@ -38,7 +35,7 @@ type unconfirmedCopy struct {
 // The caller must hold d.mu.
 func (d *Dispatcher) planCopyAck(j *job, progress *delivery, p *topology.Partition) {
 	t, pending := d.topology, progress.unconfirmed
-	self, missing := t.Node(d.config.NodeID), copyHooks&^d.registeredHooks()
+	self, missing := t.Node(d.config.NodeID), topology.CopyHooks&^d.registeredHooks()
 	lacksHooks := slices.ContainsFunc(t.Sources(p, self.ID), func(n *topology.Node) bool {
 		return n.Hooks&missing != 0
 	})
@@ -47,9 +44,8 @@ func (d *Dispatcher) planCopyAck(j *job, progress *delivery, p *topology.Partiti
 	switch {
 	case lacksHooks && hookWait > 0:
 		j.wait = hookWait
-	case lacksHooks && missing == copyHooks && needsCopyHook(t, self):
-		j.ack, j.ackDetail = fsm.AckPostponed, "the other nodes have a hook that copies, and this node has none: "+
-			"register it before Start, or an empty one if there is nothing to copy"
+	case lacksHooks && missing == topology.CopyHooks && t.NeedsCopyHook(self):
+		j.ack, j.ackDetail = fsm.AckPostponed, topology.ReasonNoCopyHook
 		if p.Move != nil && p.Move.To == self.ID {
 			j.ack = fsm.AckFailed // The move takes another target.
 		}
@@ -75,22 +71,6 @@ func (d *Dispatcher) registeredHooks() (kinds topology.HookSet) {
 		kinds |= topology.HookTransition
 	}
 	return kinds
-}
-
-// needsCopyHook reports whether a node without hooks must not complete a copy, because all nodes with data have
-// one. A canary that adds a hook thus blocks no other node. A program may also move on to tables, or give up its
-// store once an operator drains all those nodes. See Topology.CanHold for nodes that will never have a store.
-func needsCopyHook(t *topology.Topology, self *topology.Node) bool {
-	storeStays := false
-	for _, p := range t.Partitions {
-		for _, holder := range t.Sources(p, self.ID) {
-			if holder.Hooks&copyHooks == 0 {
-				return false
-			}
-			storeStays = storeStays || !holder.DrainRequested()
-		}
-	}
-	return storeStays && !slices.Contains(self.Stores, topology.TableStore)
 }
 
 // reachSource returns nil once the job's source has confirmed that it knows the learner, or if the job has no source.

@@ -17,7 +17,7 @@ import (
 // on, they therefore only move away: healing starts immediately, continues when the node returns, and the node gets
 // no new replicas. That ends when it has run for twice as long as between any two of those failures, within the
 // limits of flapWindow and crashLoopGap. A suspension for flapping cannot do this, because it misses slower loops and
-// ends with the DataDir.
+// ends with the DataDir. If the cluster cannot spare the node, it goes back to waiting a minute instead.
 
 const (
 	// earlyHealDelay lets a supervisor restart the process, and lets the leader see all of a mass failure.
@@ -41,7 +41,9 @@ func healDelay(in *Input, n *topology.Node) time.Duration {
 	switch {
 	case !in.mayHealEarly || !copiesAllOnReturn(n) || isPlannedStop(n) || wasPaused:
 		return timeToReturn(in, n)
-	case in.crashLooping[n.ID]:
+	case in.crashLooping[n.ID] && !in.excluded[n.ID]:
+		return timeToReturn(in, n)
+	case in.excluded[n.ID] && n.Reason != topology.DownSilence: // A short cut is no reason to empty a node.
 		return 0
 	}
 	return earlyHealDelay
@@ -80,8 +82,7 @@ func countFailure(m Memory, nodeID string, uptime, now time.Duration) {
 	m[next] = now
 }
 
-// findCrashLoops returns the IDs of the nodes whose replicas only move away. It returns nil if the other nodes are too
-// few for the replication factor, because a replica that comes and goes is better than none.
+// findCrashLoops returns the IDs of the nodes that keep failing.
 func findCrashLoops(in *Input, out *Output) map[string]bool {
 	looping := make(map[string]bool)
 	for f := range in.Memory {
@@ -93,14 +94,22 @@ func findCrashLoops(in *Input, out *Output) map[string]bool {
 			looping[n.ID] = true
 		}
 	}
-	others := 0
-	for _, n := range in.Topology.Nodes {
-		if fsm.AcceptsReplicas(n) && !looping[n.ID] {
+	return looping
+}
+
+// canSpareNodes reports whether the other nodes can take all replicas of the given ones. They must suffice for the
+// replication factor and its zones, and be at least two thirds of the nodes, so that their data grows by at most half.
+func canSpareNodes(t *topology.Topology, nodeIDs map[string]bool) bool {
+	others, otherZones, allZones := 0, make(map[string]bool), make(map[string]bool)
+	for _, n := range t.Nodes {
+		switch {
+		case nodeIDs[n.ID]:
+			allZones[n.Zone] = true
+		case fsm.AcceptsReplicas(n):
 			others++
+			otherZones[n.Zone], allZones[n.Zone] = true, true
 		}
 	}
-	if others < in.Topology.Config.ReplicationFactor {
-		return nil
-	}
-	return looping
+	replicas := t.Config.ReplicationFactor
+	return others >= max(replicas, 2*len(nodeIDs)) && len(otherZones) >= min(replicas, len(allZones))
 }

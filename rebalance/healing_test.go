@@ -259,3 +259,46 @@ func TestCrashLoop_NodeGetsTheReplicasThatNoOtherCanTake(t *testing.T) {
 		t.Errorf("the node has %d replicas, want all 12", got)
 	}
 }
+
+func TestCrashLoop_NodesThatCannotBeSparedKeepTheirReplicas(t *testing.T) {
+	t.Parallel()
+	for name, test := range map[string]struct {
+		nodes   int
+		looping []int
+		ownZone string // the node that is alone in its zone
+	}{
+		"the last node of a zone": {nodes: 5, looping: []int{3}, ownZone: nodeID(3)},
+		"two of four":             {nodes: 4, looping: []int{2, 3}},
+		"half of the nodes":       {nodes: 6, looping: []int{3, 4, 5}},
+	} {
+		sim := newSettledCluster(t, test.nodes, func(n *topology.Node) {
+			n.Hooks, n.Zone = topology.HookPartitionChange, fmt.Sprint(n.ID == test.ownZone)
+		})
+		for range flapThreshold + 1 {
+			for _, i := range test.looping {
+				crashLoop{down: 5 * time.Second, up: 40 * time.Second}.play(sim, i, 1)
+			}
+		}
+		before := sim.partitionsOn(3)
+		sim.failTogether(topology.DownCrash, 3)
+		sim.runFor(30*time.Second, -1)
+		if after := sim.partitionsOn(3); len(before) == 0 || !slices.Equal(before, after) {
+			t.Errorf("%s: the node has %v before another crash, and %v after it", name, before, after)
+		}
+	}
+}
+
+func TestCrashLoop_ShortCutsMoveNoReplica(t *testing.T) {
+	t.Parallel()
+	sim := newSettledCluster(t, 4, withOnlyTheHook)
+	before := sim.partitionsOn(3)
+	for range flapThreshold + 1 {
+		sim.failTogether(topology.DownSilence, 3)
+		sim.runFor(time.Second, -1)
+		sim.join(3)
+		sim.runFor(2*time.Minute, -1)
+	}
+	if after := sim.partitionsOn(3); !slices.Equal(before, after) {
+		t.Errorf("the node had %v, and has %v", before, after)
+	}
+}

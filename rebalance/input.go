@@ -70,6 +70,7 @@ type Input struct {
 
 	mayHealEarly bool            // whether Settings.HealAfter was unset; derived by Plan
 	crashLooping map[string]bool // by node ID; derived by Plan
+	excluded     map[string]bool // crashLooping if the replicas of those nodes only move away, and otherwise nil
 }
 
 type (

@@ -52,7 +52,7 @@ func newPlacementModel(in *Input) *placementModel {
 		m.nodes = append(m.nodes, n)
 		m.problem.Nodes = append(m.problem.Nodes, placement.Node{
 			Key: n.ID, Zone: n.Zone, Weight: n.Weight,
-			Cordoned: missesWrites || slow[n.ID] || in.crashLooping[n.ID] || !fsm.AcceptsReplicas(n),
+			Cordoned: missesWrites || slow[n.ID] || in.excluded[n.ID] || !fsm.AcceptsReplicas(n),
 		})
 	}
 	m.problem.ReplicationFactor = t.Config.ReplicationFactor

@@ -42,7 +42,8 @@ type Settings struct {
 	// reassigned to other nodes. The default is 60 s. A negative value disables healing.
 	//
 	// While it is unset, healing starts 2 s after an unannounced failure of a node whose data is volatile, or whose
-	// only store is OnPartitionChange. Any explicit value turns that off, even 60 s.
+	// only store is OnPartitionChange. Any explicit value turns that off, even 60 s. The setting cannot be unset
+	// again, because zero keeps the current value: to undo a negative value, set a positive one.
 	HealAfter time.Duration `json:",omitempty"`
 	// CopyTimeout is how long the copy of one partition can take before the planner aborts it and picks another node.
 	// The default is 2 h, and the minimum is 1 s.

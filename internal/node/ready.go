@@ -217,9 +217,9 @@ func servedCheck(t *topology.Topology, serving bool) ckhttp.Check {
 // because a rollout deletes an old node as soon as this one is ready. A restarted node replaces no other node, so it
 // skips that wait, unless the restart has interrupted it or has lost volatile data.
 func pendingReplicaWork(t *topology.Topology, nodeID string, isNewOwner bool) string {
-	if n := t.Node(nodeID); n != nil && n.Newcomer {
-		isNewOwner = true
-	}
+	self := t.Node(nodeID)
+	isNewOwner = isNewOwner || (self != nil && self.Newcomer)
+	lacksHook := self != nil && t.NeedsCopyHook(self)
 	var waiting []*topology.Partition
 	for _, p := range t.Partitions {
 		local := p.Replica(nodeID)
@@ -229,6 +229,8 @@ func pendingReplicaWork(t *topology.Topology, nodeID string, isNewOwner bool) st
 			return p.ID + " is about to be served by its newest copy"
 		case p.Primary == "": // The partition waits for other nodes, which must not block this one.
 		case local != nil && local.HasBadData(): // The node's other replicas keep serving during the repair.
+		case local != nil && local.NeedsCopy() && lacksHook:
+			return topology.ReasonNoCopyHook
 		case local != nil && local.NeedsCopy() && !local.CopyFailed(),
 			isNewOwner && t.LacksSpareCopy(p):
 			waiting = append(waiting, p)

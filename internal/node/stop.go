@@ -113,11 +113,12 @@ func (r *handoverReport) partitionsErr(ids []string, consequence string) error {
 }
 
 // Stop shuts the node down gracefully. The node remains in the topology and can rejoin later.
-// Stop returns within stopTimeout and the wait for one round of copies. It may be called more than once.
+// Stop returns within stopTimeout and the wait for two rounds of copies. It may be called more than once.
 func (n *Node) Stop() error {
-	var copyWait time.Duration // The successors run the same program, so their copies take at least this long.
+	// The successors run the same program. A partition may need one copy to survive, and then one to accept writes.
+	var copyWait time.Duration
 	if n.Stores.declaredHooks()&topology.HookPartitionChange != 0 {
-		copyWait = max(n.config.MinCopyTime, 0)
+		copyWait = 2 * max(n.config.MinCopyTime, 0)
 	}
 	n.requestStop(time.Now().Add(stopHandoverTimeout + copyWait))
 	defer time.AfterFunc(stopHandoverTimeout+copyWait, n.stop.clock.expire).Stop()

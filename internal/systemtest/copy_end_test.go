@@ -136,7 +136,7 @@ func TestOnPartitionChange_RegisteredLateMissesNoCopy(t *testing.T) {
 	}{
 		"on a new node":       {node: 3, delay: 20 * time.Second},
 		"on a restarted node": {node: 1, delay: 20 * time.Second},
-		"beside a canary":     {node: 3, delay: 20 * time.Second, canary: nodeID(2)},
+		"with a canary":       {node: 3, delay: 20 * time.Second, canary: nodeID(2)},
 		"after OnTransition":  {node: 3, delay: 3 * time.Second, hasTransition: true},
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -207,4 +207,44 @@ func TestOnPartitionChange_NodesThatDifferDoNotBlockALeave(t *testing.T) {
 			})
 		})
 	}
+}
+
+// A partition that loses all its nodes needs two copies, one after the other, to keep accepting writes.
+func TestMinCopyTime_StopWaitsForASecondCopy(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		c := clustertest.NewCluster(t, 3, func(ck *clusterkit.ClusterKit) any {
+			onOwnCopy(ck, func(string, *clusterkit.Node) {})
+			return nil
+		}, clustertest.Volatile)
+		c.Restart(3, 4, 5)
+		must(t, c.Stop(0, 1, 2))
+		for _, p := range c.Node(3).Snapshot().Partitions {
+			inSync := 0
+			for _, i := range c.Running() {
+				if r := p.Replica(nodeID(i)); r != nil && r.State == topology.ReplicaInSync {
+					inSync++
+				}
+			}
+			if inSync < 2 {
+				t.Errorf("%s has %d replicas in sync, want at least 2", p.ID, inSync)
+			}
+		}
+	})
+}
+
+func TestOnPartitionChange_BuildWithoutItStopsTheRollout(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		c := clustertest.NewCluster(t, 3, func(*clusterkit.ClusterKit) any { return nil })
+		for i := range 3 {
+			onOwnCopy(c.Node(i), func(string, *clusterkit.Node) {})
+		}
+		c.Restart(1)
+		ctx, cancel := context.WithTimeout(t.Context(), 2*time.Minute)
+		defer cancel()
+		if err := c.Node(1).WaitReady(ctx); err == nil || !strings.Contains(err.Error(), "register it") {
+			t.Errorf("WaitReady returned %v, want an error about the hook", err)
+		}
+		onOwnCopy(c.Node(1), func(string, *clusterkit.Node) {})
+		c.WaitHealthy()
+	})
 }

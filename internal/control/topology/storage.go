@@ -12,10 +12,36 @@ const (
 	HookTransition
 	// HookPosition stands for OnPosition.
 	HookPosition
+
+	// CopyHooks are the kinds of hooks that copy data.
+	CopyHooks = HookPartitionChange | HookTransition
 )
 
 // HasOwnStore reports whether the program has OnTransition, OnPartitionChange or OnPosition.
 func (n *Node) HasOwnStore() bool { return n.Hooks != 0 }
+
+// ReasonNoCopyHook explains [Topology.NeedsCopyHook] to the user.
+const ReasonNoCopyHook = "the other nodes have a hook that copies, and this node has none: " +
+	"register it before Start, or an empty one if there is nothing to copy"
+
+// NeedsCopyHook reports whether n must not complete a copy, because all other nodes with data have a hook for that and
+// n has none. A canary that adds a hook thus blocks no other node. A program may also move on to tables, or give up its
+// store once an operator drains all those nodes. See [Topology.CanHold] for nodes that will never have a store.
+func (t *Topology) NeedsCopyHook(n *Node) bool {
+	if n.Hooks&CopyHooks != 0 || slices.Contains(n.Stores, TableStore) {
+		return false
+	}
+	storeStays := false
+	for _, p := range t.Partitions {
+		for _, holder := range t.Sources(p, n.ID) {
+			if holder.Hooks&CopyHooks == 0 {
+				return false
+			}
+			storeStays = storeStays || !holder.DrainRequested()
+		}
+	}
+	return storeStays
+}
 
 // LacksStore reports whether the node would complete a copy without copying anything: it has StorageNone, or it serves
 // routes or jobs without a store. A program that has declared nothing yet may register its hooks after Start.
