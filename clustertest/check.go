@@ -75,7 +75,13 @@ type Store[A any] struct {
 //
 // The message has the key, its writes and reads, the events, and the rule of docs/own-storage.md that is probably
 // broken. Requests may fail during an event, and a failed write may appear and disappear. A killed node keeps all that
-// it has written to its files, so the check does not find a missing fsync.
+// it has written to its files, so the check does not find a missing fsync. Because a failed write may appear at any
+// time, it also misses a replica that accepts the late write of a former primary. Virtual time stands still while code
+// runs, so it rarely finds a race between two statements that do not wait. It restores no older disk, so it
+// misses the lack of OnPosition.
+//
+// The check sets Options.MinCopyTime to -1, because its partitions are so small that the timer would hide a hook which
+// returns before its copy ends. If you rely on that timer, set it in an [Option].
 //
 // Create the store's channels, timers and clients in Setup or Connect, because virtual time does not work with those
 // from outside. The package documentation says what else stops it. CheckStore reports such a stop after 30 s.
@@ -97,6 +103,8 @@ func checkStore[A any](t *testing.T, store Store[A], options ...Option) error {
 	if store.Promise > SurvivesPlannedChanges {
 		return fmt.Errorf("the promise is %d: use SurvivesFailures or SurvivesPlannedChanges", store.Promise)
 	}
+	noTimer := func(_ int, o *clusterkit.Options) { o.MinCopyTime = -1 }
+	options = append([]Option{noTimer}, options...)
 	check := func(t *testing.T) error { return newChecker(t, store, options).run() }
 	if store.RealTime || inBubble(time.Now()) {
 		return check(t)

@@ -68,6 +68,7 @@ func (c *checker[A]) schedule() []scheduledEvent {
 		{event{"a rolling restart", planned, ""}, c.restartInTurn},
 		{event{"replicas move, and their primaries hear of it late", failure, ruleMergeCopy}, c.moveUnnoticed},
 		{event{"a firewall rejects connections", failure, ruleAcknowledge}, c.rejectLinks},
+		{event{"a firewall rejects copies", failure, ruleFinishCopy}, c.rejectCopies},
 		{event{"links are cut", failure, ruleAcknowledge}, c.cutLinks},
 		{event{"a node crashes", failure, ruleAcknowledge}, c.crash},
 		{event{"a node loses its network", failure, ruleAcknowledge}, c.isolate},
@@ -178,6 +179,20 @@ func (c *checker[A]) rejectLinks() {
 	c.repairAfter(time.Second)
 }
 
+// rejectCopies restarts a node that cannot connect to the sources of its copies, although they keep running.
+func (c *checker[A]) rejectCopies() {
+	node := pick(c.followers())
+	others := without(c.followers(), node)
+	c.crashUnderLoad(node)
+	c.sleep(briefly)
+	c.step("%s reject the connections of %s", nodeIDs(others), nodeID(node))
+	for _, other := range others {
+		c.cluster.network.SetLink(nodeIP(node), nodeIP(other), simnet.Link{Rejects: true})
+	}
+	c.start(node)
+	c.repairAfter(time.Second)
+}
+
 // cutLinks makes sends hang, and arrive after their timeouts.
 func (c *checker[A]) cutLinks() {
 	node := pick(c.followers())
@@ -198,10 +213,17 @@ func (c *checker[A]) crash() {
 }
 
 func (c *checker[A]) isolate() {
-	node := c.nodeOrAny(pick(c.latest().Partitions).Primary)
+	p := pick(c.latest().Partitions)
+	node := c.nodeOrAny(p.Primary)
 	c.step("%s is cut off from all other nodes", nodeID(node))
 	c.cluster.Partition(node)
+	// The lease ends so soon that the clients often miss the time in which the node still accepts a write.
+	key := c.newKey(p.Index)
+	var write sync.WaitGroup
+	write.Go(func() { c.do(operation{key: key, value: c.newValue(), node: node}) })
 	c.repairAfter(failureDuration)
+	write.Wait()
+	c.finishKey(p.Index, key, false)
 }
 
 func (c *checker[A]) loseDisk() {

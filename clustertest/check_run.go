@@ -137,7 +137,7 @@ func (c *checker[A]) settle() { c.await(c.checkHealth) }
 func (c *checker[A]) await(hasSettled func(context.Context) error) {
 	if err := poll(c.ctx, settleTimeout, hasSettled); err != nil {
 		c.fail(fmt.Sprintf("the cluster has not settled after %v: %v", settleTimeout, err), nil,
-			"A hook probably hangs or keeps failing. Set Options.Logger to see its errors.")
+			"A hook probably hangs or keeps failing. Set Options.Logger to see more."+c.cluster.describeProblems())
 	}
 }
 

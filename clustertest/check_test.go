@@ -55,6 +55,8 @@ func TestCheckStore_NamesTheRuleOfEachFault(t *testing.T) {
 		copyKeepsDeleted:    ruleCopyDeletes,
 		skipsWaitVersion:    ruleMergeCopy,
 		forgetsOnRestart:    ruleStorage,
+		ignoresCopyError:    ruleFinishCopy,
+		ignoresUnknown:      ruleAcknowledge,
 	} {
 		t.Run(string(f), func(t *testing.T) { wantFailure(t, checkStore(t, kvStore(f)), string(want)) })
 	}

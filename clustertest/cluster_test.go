@@ -269,6 +269,17 @@ func TestCluster_ExplainsMisuse(t *testing.T) {
 			cluster.AdvanceTime(century)
 			cluster.AdvanceTime(century)
 		},
+		"the hook's own error": func(t testing.TB) {
+			clustertest.NewCluster(t, 3, func(node *clusterkit.ClusterKit) any {
+				node.OnTransition(func(_ context.Context, change clusterkit.Transition) error {
+					if change.After == clusterkit.RoleLearner {
+						return errors.New("the hook's own error")
+					}
+					return nil
+				})
+				return nil
+			})
+		},
 		"timed out waiting for a healthy cluster": func(t testing.TB) {
 			cluster := clustertest.NewCluster(t, 3, declareSessions)
 			cluster.Kill(1, 2)

@@ -37,6 +37,8 @@ const (
 	copyKeepsDeleted fault = "the copy keeps deleted keys"
 	skipsWaitVersion fault = "the source of a copy does not wait for the version"
 	forgetsOnRestart fault = "a durable store forgets its data"
+	ignoresCopyError fault = "the error of a copy is ignored"
+	ignoresUnknown   fault = "a write with an unknown outcome is acknowledged"
 )
 
 const (
@@ -95,6 +97,9 @@ func kvStore(f fault) Store[*kv] {
 			_ = json.Unmarshal(saved, &s.shards) // The check would notice the loss.
 		}
 		ck.OnTransition(s.transition)
+		if f == copiesInBackground {
+			ck.OnPartitionChange(s.startCopy)
+		}
 		ck.Mount(s)
 		return s
 	}
@@ -166,9 +171,13 @@ func (s *kv) write(ctx context.Context, p *clusterkit.Partition, m message) erro
 	case writesAreUnordered: // Write would run the writes of a key one at a time.
 		return s.ck.Replicate(ctx, token, s.put(m, p.Epoch))
 	}
-	return s.ck.Write(ctx, m.Key, func(ctx context.Context, token clusterkit.FencingToken) error {
+	err := s.ck.Write(ctx, m.Key, func(ctx context.Context, token clusterkit.FencingToken) error {
 		return s.ck.Replicate(ctx, token, s.put(m, token.Epoch))
 	})
+	if s.fault == ignoresUnknown && errors.Is(err, clusterkit.ErrUnknown) {
+		return nil
+	}
+	return err
 }
 
 // put stores a new version, and returns a function that sends it to a replica.
@@ -205,12 +214,19 @@ func (s *kv) transition(ctx context.Context, t clusterkit.Transition) error {
 	switch {
 	case t.After == clusterkit.RoleNone:
 		s.with(t.Partition, func(own *shard) { clear(own.Rows) })
-	case t.After == clusterkit.RoleLearner && s.fault == copiesInBackground:
-		go func() { _ = s.copy(context.WithoutCancel(ctx), t) }()
-	case t.After == clusterkit.RoleLearner:
-		return s.copy(ctx, t)
+	case t.After == clusterkit.RoleLearner && s.fault != copiesInBackground:
+		if err := s.copy(ctx, t); s.fault != ignoresCopyError {
+			return err
+		}
 	}
 	return nil
+}
+
+// startCopy is the hook of the original sample.
+func (s *kv) startCopy(partitionID string, from, to *clusterkit.Node) {
+	if p, err := s.ck.PartitionByID(partitionID); err == nil && to.ID == s.ck.GetMyNodeID() {
+		go func() { _ = s.copy(context.Background(), clusterkit.Transition{Partition: p.Index, Primary: from}) }()
+	}
 }
 
 func (s *kv) copy(ctx context.Context, t clusterkit.Transition) error {

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/skshohagmiah/clusterkit"
@@ -27,8 +28,20 @@ const (
 func (c *Cluster[A]) await(what string, check func(context.Context) error) {
 	c.t.Helper()
 	if err := poll(context.Background(), waitTimeout, check); err != nil {
-		c.t.Fatalf("clustertest: timed out waiting for %s: %v", what, err)
+		c.t.Fatalf("clustertest: timed out waiting for %s: %v%s", what, err, c.describeProblems())
 	}
+}
+
+// describeProblems returns a line for each problem that a running node reports. They include the errors of hooks.
+func (c *Cluster[A]) describeProblems() string {
+	var lines []string
+	for _, node := range c.reachable() {
+		for _, problem := range node.Health().Problems {
+			lines = append(lines, "\n"+problem.String())
+		}
+	}
+	slices.Sort(lines)
+	return strings.Join(slices.Compact(lines), "")
 }
 
 // poll calls check until it returns nil. It returns the last error if the timeout passes or ctx is done first.
