@@ -10,6 +10,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/skshohagmiah/clusterkit"
 	"github.com/skshohagmiah/clusterkit/internal/lab/cluster"
 )
 
@@ -59,12 +60,28 @@ func (d *deployment) refusesValues(ctx context.Context, t *testing.T, node strin
 		return err
 	}))
 	must(t, d.verify(ctx, "refused", ""))
+	d.waitFullReported(ctx, t, true)
+}
+
+// waitFullReported waits until the cluster's health names a full node, or until it names none.
+func (d *deployment) waitFullReported(ctx context.Context, t *testing.T, want bool) {
+	must(t, cluster.Poll(ctx, "the health to follow the servers", func() error {
+		var health struct{ Problems []clusterkit.Problem }
+		if err := d.Get(ctx, "/health/detailed", &health); err != nil {
+			return err
+		}
+		if strings.Contains(fmt.Sprint(health.Problems), "full") != want {
+			return fmt.Errorf("the health is %v", health)
+		}
+		return nil
+	}))
 }
 
 // recovers checks that a put succeeds, and that all replicas end up in sync and equal.
 func (d *deployment) recovers(ctx context.Context, t *testing.T) {
 	_, err := d.do(ctx, http.MethodPut, "color", "blue")
 	must(t, err)
+	d.waitFullReported(ctx, t, false)
 	must(t, d.WaitRecovered(ctx))
 	must(t, cluster.Poll(ctx, "equal replicas", func() error { return d.compareReplicas(ctx) }))
 }

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"log"
+	"slices"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -156,7 +157,19 @@ func (s *store) check(ctx context.Context) error {
 	return s.call(ctx, s.self, "adopt", "", 0).Err()
 }
 
-// watch tells the cluster when this node's server fails or recovers, until ctx is done.
+func (s *store) isFull(ctx context.Context) bool {
+	return redis.HasErrorPrefix(s.call(ctx, s.self, "room", "", 0).Err(), "FULL")
+}
+
+// needsCopy reports whether a replica of this node must catch up. Its copy may bring the deletes that make room.
+func (s *store) needsCopy() bool {
+	return slices.ContainsFunc(s.ck.Snapshot().Partitions, func(p *clusterkit.Partition) bool {
+		own := p.Replica(s.self.ID)
+		return own != nil && (own.State == clusterkit.ReplicaOut || own.State == clusterkit.ReplicaLearner)
+	})
+}
+
+// watch tells the cluster when this node's server fails, fills up or recovers, until ctx is done.
 func (s *store) watch(ctx context.Context) {
 	reported, confirmed := clusterkit.ImpairmentNone, true
 	for ; ctx.Err() == nil; time.Sleep(checkInterval) {
@@ -166,6 +179,8 @@ func (s *store) watch(ctx context.Context) {
 			if impairment != reported {
 				log.Printf("cannot use Redis: %v", err)
 			}
+		} else if s.isFull(ctx) && !s.needsCopy() { // A node that is reported as full gets no copies.
+			impairment = clusterkit.ImpairmentDiskFull
 		}
 		if impairment != reported || !confirmed {
 			reported = impairment
