@@ -283,8 +283,7 @@ func TestCrashLoop_NodesThatCannotBeSparedKeepTheirReplicas(t *testing.T) {
 		before := sim.partitionsOn(3)
 		sim.failTogether(topology.DownCrash, 3)
 		sim.runFor(30*time.Second, -1)
-		// Any node that is down keeps only an even share, also if its zone has given it more.
-		if after := sim.partitionsOn(3); len(before) != share || len(after) < 12*3/test.nodes {
+		if after := sim.partitionsOn(3); len(before) != share || !slices.Equal(before, after) {
 			t.Errorf("%s: the node has %v before another crash, and %v after it", name, before, after)
 		}
 	}
