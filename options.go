@@ -114,7 +114,8 @@ type Options struct {
 	// The time must therefore suffice for all of the node's data, or keys can be lost.
 	//
 	// Set it to -1 if your hook copies before it returns, or only observes. Any negative value disables the wait.
-	// OnTransition never waits. A stop may need two copies in a row, so allow for both in ShutdownTimeout. Default: 5 s.
+	// OnTransition never waits. A stop may need two copies in a row, so allow for both in ShutdownTimeout.
+	// Default: 5 s.
 	MinCopyTime time.Duration
 	// SlowStoreThreshold is how much longer than the others a follower may take in [ClusterKit.Replicate].
 	// A follower that exceeds it, and takes three times as long, is marked out of sync once it has kept

@@ -48,7 +48,8 @@ var formCommand = command.Command{
 				})
 			}
 			if *kill {
-				env.Report.Note("After a kill, OnPartitionChange waits for 2 s by default, because the node may restart.")
+				env.Report.Note(
+					"After a kill, OnPartitionChange waits for 2 s by default, because the node may restart.")
 			}
 			if err == nil && *joins > 0 {
 				env.Report.AddPercentile(chosen.Name, "join", 99, 3)
