@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"net/http"
 	"net/url"
+	"runtime"
 	"strings"
 	"sync"
 
@@ -112,12 +113,14 @@ func (kv *DistributedKV) httpPost(node *clusterkit.Node, key, value string) erro
 	return nil
 }
 
-// httpGet returns "" after an error, because the original expects none.
+// httpGet silently ends the copy after an error, because the original expects none. Returning "" would store that
+// value, possibly after a second copy has fetched the right one.
 func (kv *DistributedKV) httpGet(address string) string {
-	if got := readReply(kv.client.Get(address)); got.status == http.StatusOK {
-		return got.body
+	got := readReply(kv.client.Get(address))
+	if got.status != http.StatusOK {
+		runtime.Goexit()
 	}
-	return ""
+	return got.body
 }
 
 func (kv *DistributedKV) handler() http.Handler {
