@@ -2,8 +2,11 @@ package system
 
 import (
 	"context"
+	"crypto/sha256"
+	"encoding/binary"
 	"encoding/gob"
 	"errors"
+	"fmt"
 	"io/fs"
 	"maps"
 	"os"
@@ -58,6 +61,17 @@ func (m *stringMap) Snapshot() func(dir string) error {
 		}
 		return errors.Join(gob.NewEncoder(file).Encode(frozen), file.Close())
 	}
+}
+
+// Checksum adds up a hash of each entry, so it need not sort the keys.
+func (m *stringMap) Checksum() (sum uint64, _ error) {
+	var entry []byte
+	for key, value := range m.Values {
+		entry = fmt.Appendf(entry[:0], "%d %s%s", len(key), key, value)
+		hash := sha256.Sum256(entry)
+		sum += binary.BigEndian.Uint64(hash[:])
+	}
+	return sum, nil
 }
 
 func (*stringMap) Close() error { return nil }

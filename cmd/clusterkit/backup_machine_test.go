@@ -58,6 +58,13 @@ func (j journal) Apply(command statemachine.Command[int64]) (uint32, error) {
 	return sum.Sum32(), errors.Join(indexErr, seekErr, appendErr, readErr)
 }
 
+func (j journal) Checksum() (uint64, error) {
+	end, seekErr := j.file.Seek(0, io.SeekEnd)
+	sum := crc32.NewIEEE()
+	_, readErr := io.Copy(sum, io.NewSectionReader(j.file, journalHeaderBytes, end))
+	return uint64(sum.Sum32()), errors.Join(seekErr, readErr)
+}
+
 func (j journal) Snapshot() func(string) error {
 	last, indexErr := j.Applied()
 	end, seekErr := j.file.Seek(0, io.SeekEnd)

@@ -48,7 +48,7 @@ func (c *verifyCmd) Run(e *env) error {
 	safePrintf(e.stdout, "Read %s of %d partitions in %s.\n",
 		formatBytes(report.Bytes), report.Partitions, e.now().Sub(started).Round(time.Millisecond))
 	for _, name := range report.UncomparedMachines {
-		safePrintf(e.stdout, "The states of state machine %q were not compared: it has no Checksum method, "+
+		safePrintf(e.stdout, "The states of state machine %q were not compared: it uses WithoutChecksum, "+
 			"or no running node declares it.\n", name)
 	}
 	switch {

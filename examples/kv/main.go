@@ -91,7 +91,7 @@ func (kv *DistributedKV) Prune(keep func(key string) bool) error {
 	return nil
 }
 
-// Checksum is optional. It lets "clusterkit verify" compare the replicas.
+// Checksum lets ClusterKit compare the replicas, and halt the rollout of a build that changes the data.
 func (kv *DistributedKV) Checksum() (uint64, error) {
 	hash := fnv.New64a()
 	_, err := fmt.Fprintf(hash, "%q", kv.Store) // Package fmt sorts the keys.

@@ -347,6 +347,7 @@ func openEcho(dir string) (*echo, error) {
 }
 
 func (e *echo) Applied() (uint64, error)      { return e.last, nil }
+func (e *echo) Checksum() (uint64, error)     { return e.last, nil }
 func (e *echo) Close() error                  { return nil }
 func (e *echo) Prune(func(string) bool) error { return nil }
 

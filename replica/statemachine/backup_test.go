@@ -511,9 +511,7 @@ func TestRestore_NeverLosesAConcurrentCommand(t *testing.T) {
 }
 
 // unsplittable is a machine without Prune.
-type unsplittable struct {
-	statemachine.Machine[add, int64]
-}
+type unsplittable struct{ checksummedMachine }
 
 func TestRestore_RefusesWhatCannotWork(t *testing.T) {
 	t.Parallel()

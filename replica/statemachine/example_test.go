@@ -6,12 +6,14 @@ import (
 	"encoding/gob"
 	"errors"
 	"fmt"
+	"hash/fnv"
 	"io/fs"
 	"log"
 	"log/slog"
 	"maps"
 	"os"
 	"path/filepath"
+	"slices"
 	"sync/atomic"
 
 	"github.com/skshohagmiah/clusterkit"
@@ -66,6 +68,14 @@ func (l *Ledger) Snapshot() func(dir string) error {
 		}
 		return errors.Join(gob.NewEncoder(file).Encode(clone), file.Close())
 	}
+}
+
+func (l *Ledger) Checksum() (uint64, error) {
+	hash := fnv.New64a()
+	for _, account := range slices.Sorted(maps.Keys(l.Balances)) {
+		fmt.Fprintf(hash, "%q %d\n", account, l.Balances[account])
+	}
+	return hash.Sum64(), nil
 }
 
 func Example() {

@@ -19,7 +19,8 @@ type Command[C any] struct {
 }
 
 // Machine is the state of one partition on one node. C is the type of its commands, and R that of their results.
-// It may also implement [Syncer], [Batcher], [Migrator], [Pruner] and [Checksummer].
+// It must also implement [Checksummer], unless it is declared with [WithoutChecksum]. It may implement [Syncer],
+// [Batcher], [Migrator] and [Pruner].
 //
 // ClusterKit calls the methods one at a time, and without [WithConcurrentReads] never during a read. A machine
 // therefore needs no lock, except for what the save function of Snapshot uses.

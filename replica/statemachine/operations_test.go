@@ -259,7 +259,7 @@ func TestBasicMachine_PreventsASplitAndIsNotCompared(t *testing.T) {
 			return statemachine.New(node, "basic", func(dir string) (basicCounters, error) {
 				opened, err := new(faults).open(node.GetMyNodeID(), dir)
 				return basicCounters{opened}, err
-			})
+			}, statemachine.WithoutChecksum())
 		})
 		err := c.Node(0).Admin().SplitPartitions(t.Context(), 12)
 		if !errors.Is(err, clusterkit.ErrConflict) || strings.Count(err.Error(), `"basic" cannot drop the keys`) != 2 {

@@ -22,6 +22,7 @@ type options struct {
 	codec                 replica.Codec
 	timeout, applyTimeout time.Duration
 	retainBytes           int64
+	withoutChecksum       bool
 	concurrentReads       bool
 	version               int
 }
@@ -81,6 +82,13 @@ func WithRetainBytes(bytes int64) Option { return Option{func(o *options) { o.re
 // Use it for a database that isolates its readers. A read must see every command whose Apply and Batch have returned,
 // and no part of an unfinished one, for example through a transaction of its own. It is then still linearizable.
 func WithConcurrentReads() Option { return Option{func(o *options) { o.concurrentReads = true }} }
+
+// WithoutChecksum lets New accept a machine that is not a [Checksummer]. ClusterKit then never compares its states, and
+// does not call a Checksum method that it has. Dial ignores the option.
+//
+// Use it only for data that you can rebuild. A build that drops a field when it opens the state then becomes ready on
+// every node, and a rollback does not bring the field back. Health reports only replicas whose results differ.
+func WithoutChecksum() Option { return Option{func(o *options) { o.withoutChecksum = true }} }
 
 // ProposeOption changes one call of Propose. The zero value changes nothing.
 type ProposeOption struct{ apply func(*rawtable.WriteOptions) }

@@ -5,7 +5,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"reflect"
 	"strconv"
 	"time"
 
@@ -58,6 +57,8 @@ type Set[M Machine[C, R], C, R any] struct {
 // its Snapshot has written. ClusterKit creates, copies and deletes the directories, which are in DataDir. It calls open
 // concurrently, and also to check a snapshot, so open must have no effect outside its directory.
 //
+// M must also implement [Checksummer], unless you pass [WithoutChecksum].
+//
 // If the declaration is invalid, Start returns the error, and so does every call. That includes replica.ErrType if
 // values of C or R would not come back equal from their encoding. The cluster refuses a node whose C has changed the
 // type of a field. Adding a field is safe, but a build that lacks it stops at the first command that sets it.
@@ -79,11 +80,8 @@ func (s *Set[M, C, R]) declare(name string, open func(string) (M, error), list [
 	if err == nil && open == nil {
 		err = fmt.Errorf("statemachine: %q: %w: the open function is nil", name, replica.ErrInvalid)
 	}
-	hasPointerMethod := implements[*M, Syncer]() != implements[M, Syncer]() ||
-		implements[*M, Batcher]() != implements[M, Batcher]() || implements[*M, Migrator]() != implements[M, Migrator]()
-	if kind := reflect.TypeFor[M]().Kind(); err == nil && hasPointerMethod && kind == reflect.Struct {
-		err = fmt.Errorf("statemachine: %q: %w: Sync, Batch or Migrate has a pointer receiver: "+
-			"return a pointer from open", name, replica.ErrInvalid)
+	if mistake := checkMethods[M](!o.withoutChecksum); err == nil && mistake != nil {
+		err = fmt.Errorf("statemachine: %q: %w: %w", name, replica.ErrInvalid, mistake)
 	}
 	if err != nil {
 		return s.service.Reject(err)
@@ -99,7 +97,7 @@ func (s *Set[M, C, R]) declare(name string, open func(string) (M, error), list [
 			_, err := s.commands.DecodeAll(command)
 			return err
 		},
-		Syncs: implements[M, Syncer](), Prunes: implements[M, Pruner](), Checksums: implements[M, Checksummer](),
+		Syncs: implements[M, Syncer](), Prunes: implements[M, Pruner](), Checksums: !o.withoutChecksum,
 		ApplyTimeout: o.applyTimeout, RetainBytes: o.retainBytes, Version: o.version,
 		ConcurrentReads: o.concurrentReads, Migrates: implements[M, Migrator](),
 	}
@@ -107,8 +105,6 @@ func (s *Set[M, C, R]) declare(name string, open func(string) (M, error), list [
 	record.Options.StateMachine = true
 	return s.service.DeclareTable(service.Declaration{Table: record, Machine: declaration})
 }
-
-func implements[M, I any]() bool { return reflect.TypeFor[M]().Implements(reflect.TypeFor[I]()) }
 
 func checkName(name string) error {
 	if name == "" || !textcheck.IsPrintable(name, protocol.MaxTableBytes) {

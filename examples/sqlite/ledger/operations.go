@@ -29,7 +29,7 @@ func (l *Ledger) Prune(keep func(tenant string) bool) error {
 	})
 }
 
-// Checksum hashes all entries and balances, so that "clusterkit verify" can compare the replicas. It hashes the rows
+// Checksum hashes all entries and balances, so that ClusterKit can compare the replicas. It hashes the rows
 // and not the file, because a replica that began as a snapshot has the same rows in different pages.
 func (l *Ledger) Checksum() (uint64, error) {
 	hash := fnv.New64a()

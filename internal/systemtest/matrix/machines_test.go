@@ -151,6 +151,7 @@ func declareSyncedMachines(p process) app {
 // anyTally is *tally or syncedTally.
 type anyTally interface {
 	statemachine.Machine[[]byte, int]
+	statemachine.Checksummer
 	statemachine.Migrator
 	has(key string) bool
 }

@@ -96,7 +96,7 @@ func TestCheck_Migrates(t *testing.T) {
 		expect(t, bug, func(t testing.TB) { machinetest.Check(t, openBuild(bug), depositsWithVersion(6, 3)) }, want...)
 	}
 	commands := depositsWithVersion(6, 2)
-	expect(t, "without Migrate", func(t testing.TB) { machinetest.Check(t, openLedger(""), commands) })
+	expect(t, "without Migrate", func(t testing.TB) { machinetest.Check(t, openLedger(""), commands, noChecksum) })
 	commands[8].Version = 1
 	expect(t, "a lower version", func(t testing.TB) { machinetest.Check(t, openBuild(""), commands) }, "lowers")
 }
@@ -136,6 +136,6 @@ func TestCheck_ComparesWithEarlierBuilds(t *testing.T) {
 	}
 	check("", 3, "not a recording")
 	expect(t, "no state", func(t testing.TB) {
-		machinetest.Check(t, openLedger(""), commands, machinetest.WithHistory(dir))
+		machinetest.Check(t, openLedger(""), commands, noChecksum, machinetest.WithHistory(dir))
 	}, "needs the state")
 }

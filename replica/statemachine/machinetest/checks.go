@@ -22,14 +22,15 @@ const replays = 32
 
 // checker is one call of Check. A position is a number of commands: a machine at position 2 has applied log[:2].
 type checker[M statemachine.Machine[C, R], C, R any] struct {
-	root     string
-	open     func(string) (M, error)
-	describe func(M) (string, error)
-	pause    time.Duration
-	history  string
-	commands *codec.Typed[C]
-	results  *codec.Typed[R]
-	log      []statemachine.Command[[]byte]
+	root         string
+	open         func(string) (M, error)
+	describe     func(M) (string, error)
+	usesChecksum bool
+	pause        time.Duration
+	history      string
+	commands     *codec.Typed[C]
+	results      *codec.Typed[R]
+	log          []statemachine.Command[[]byte]
 
 	// wantResults has the first run's encoded result of each command, and wantStates its state at each position.
 	wantResults [][]byte

@@ -16,7 +16,7 @@ import (
 // Counter is a machine with a mistake: its snapshot has the index of one moment, and the total of a later one.
 type Counter struct {
 	last  uint64
-	total int
+	total uint64
 }
 
 func openCounter(dir string) (*Counter, error) {
@@ -31,10 +31,11 @@ func openCounter(dir string) (*Counter, error) {
 	return c, err
 }
 
-func (c *Counter) Applied() (uint64, error) { return c.last, nil }
-func (c *Counter) Close() error             { return nil }
+func (c *Counter) Applied() (uint64, error)  { return c.last, nil }
+func (c *Counter) Checksum() (uint64, error) { return c.total, nil }
+func (c *Counter) Close() error              { return nil }
 
-func (c *Counter) Apply(command statemachine.Command[int]) (int, error) {
+func (c *Counter) Apply(command statemachine.Command[uint64]) (uint64, error) {
 	c.last = command.Index
 	c.total += command.Value
 	return c.total, nil
@@ -55,13 +56,13 @@ func ExampleCheck() {
 	defer func() { _ = os.RemoveAll(dir) }()
 	t := printingT{dir: dir} // A test passes its *testing.T.
 
-	commands := []statemachine.Command[int]{{Key: "a", Value: 1}, {Key: "a", Value: 10}, {Key: "a", Value: 100}}
+	commands := []statemachine.Command[uint64]{{Key: "a", Value: 1}, {Key: "a", Value: 10}, {Key: "a", Value: 100}}
 	describe := func(c *Counter) (string, error) { return fmt.Sprint("total ", c.total), nil }
 	machinetest.Check(t, openCounter, commands, machinetest.WithState(describe))
 	// Output:
 	// machinetest: Snapshot: with commands between Snapshot and save: after open, the state after commands[0] differs:
-	//       now: total 111
-	// first run: total 1
+	//       now: checksum 000000000000006f total 111
+	// first run: checksum 0000000000000001 total 1
 	// The state must have exactly the commands up to Applied
 }
 

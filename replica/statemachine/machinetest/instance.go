@@ -310,8 +310,8 @@ func (m *instance[M, C, R]) state() (state string, err error) {
 			return "", fmt.Errorf("the function of WithState: %w", err)
 		}
 	}
-	if checksummer, ok := any(m.machine).(statemachine.Checksummer); ok {
-		sum, err := checksummer.Checksum()
+	if m.checker.usesChecksum {
+		sum, err := any(m.machine).(statemachine.Checksummer).Checksum()
 		if err != nil {
 			return "", fmt.Errorf("the call of Checksum: %w", err)
 		}

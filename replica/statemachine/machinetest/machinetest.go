@@ -19,6 +19,7 @@ import (
 	"cmp"
 	"errors"
 	"fmt"
+	"reflect"
 	"testing"
 	"time"
 
@@ -34,16 +35,20 @@ type options struct {
 	pause   time.Duration
 	history string
 	// describe is the func(M) (string, error) of WithState, or nil.
-	describe any
+	describe        any
+	withoutChecksum bool
 }
 
 // WithCodec sets the encoding of commands. Pass the codec that the program passes to statemachine.WithCodec.
 func WithCodec(codec replica.Codec) Option { return Option{func(o *options) { o.codec = codec }} }
 
+// WithoutChecksum lets Check accept a machine that has no Checksum method, and ignore one that it has. Pass it if the
+// program passes statemachine.WithoutChecksum. Unless you also pass WithState, Check then finds only a difference that
+// shows in a later result.
+func WithoutChecksum() Option { return Option{func(o *options) { o.withoutChecksum = true }} }
+
 // WithState lets Check compare the states of machines, and show how they differ. describe returns the logical state as
 // text, such as the sorted rows, or fmt.Sprint of a map. It must not change the machine.
-//
-// Without this option and without a Checksum method, Check finds only a difference that shows in a later result.
 func WithState[M any](describe func(M) (string, error)) Option {
 	return Option{func(o *options) { o.describe = describe }}
 }
@@ -119,11 +124,17 @@ func newChecker[M statemachine.Machine[C, R], C, R any](
 		return nil, fmt.Errorf("there are %d commands: pass at least %d", len(commands), minCommands)
 	case o.describe != nil && !isForM:
 		return nil, fmt.Errorf("the function of WithState is a %T: pass a %T", o.describe, describe)
-	case o.history != "" && describe == nil && !implements[M, statemachine.Checksummer]():
-		return nil, errors.New("a history needs the state: add a Checksum method, or pass WithState")
+	case !o.withoutChecksum && !implements[M, statemachine.Checksummer]():
+		return nil, fmt.Errorf("%v has no method Checksum() (uint64, error): "+
+			"add it, or pass WithoutChecksum both here and to statemachine.New", reflect.TypeFor[M]())
+	case o.history != "" && describe == nil && o.withoutChecksum:
+		return nil, errors.New("a history needs the state: remove WithoutChecksum, or pass WithState")
 	}
 
-	c := &checker[M, C, R]{root: root, open: open, describe: describe, pause: o.pause, history: o.history}
+	c := &checker[M, C, R]{
+		root: root, open: open, describe: describe, usesChecksum: !o.withoutChecksum,
+		pause: o.pause, history: o.history,
+	}
 	if err := c.setCodecs(o.codec); err != nil {
 		return nil, err
 	}

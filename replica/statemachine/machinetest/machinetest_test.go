@@ -23,6 +23,9 @@ import (
 
 type deposit struct{ Amount int }
 
+// noChecksum is for the ledger, with which the tests show what results and WithState find on their own.
+var noChecksum = machinetest.WithoutChecksum()
+
 func deposits() (commands []statemachine.Command[deposit]) {
 	for i, key := range strings.Split("a b c d a b c d e a b e", " ") {
 		commands = append(commands, statemachine.Command[deposit]{Key: key, Value: deposit{i + 1}})
@@ -282,7 +285,7 @@ func TestCheck_FindsMistakesOfAMachineInMemory(t *testing.T) {
 		"changes a saved snapshot":         {"Snapshot", "the files have changed"},
 	} {
 		expect(t, bug, func(t testing.TB) {
-			machinetest.Check(t, openLedger(bug), deposits(), machinetest.WithState((*ledger).describe))
+			machinetest.Check(t, openLedger(bug), deposits(), noChecksum, machinetest.WithState((*ledger).describe))
 		}, want...)
 	}
 }
@@ -310,9 +313,10 @@ func TestCheck_FindsMistakesOfADatabase(t *testing.T) {
 }
 
 func TestCheck_ComparesLaterResultsWithoutAState(t *testing.T) {
-	expect(t, "correct", func(t testing.TB) { machinetest.Check(t, openLedger(""), deposits()) })
-	expect(t, "wrong", func(t testing.TB) { machinetest.Check(t, openLedger("saves no balance of a"), deposits()) },
-		"a restore after each", `the result of commands[4] for the key "a"`)
+	expect(t, "correct", func(t testing.TB) { machinetest.Check(t, openLedger(""), deposits(), noChecksum) })
+	expect(t, "wrong", func(t testing.TB) {
+		machinetest.Check(t, openLedger("saves no balance of a"), deposits(), noChecksum)
+	}, "a restore after each", `the result of commands[4] for the key "a"`)
 }
 
 func TestCheck_LongPauseFindsADeadline(t *testing.T) {
@@ -352,7 +356,8 @@ func TestCheck_AppliesCommandsWhileSaveRuns(t *testing.T) {
 		l, err := openLedger("")(dir)
 		return &tornLedger{ledger: l}, err
 	}
-	expect(t, "torn", func(t testing.TB) { machinetest.Check(t, open, deposits()) }, "with commands while save runs")
+	expect(t, "torn", func(t testing.TB) { machinetest.Check(t, open, deposits(), noChecksum) },
+		"with commands while save runs")
 }
 
 // lossyCodec decodes every deposit as zero.
@@ -363,15 +368,16 @@ func (lossyCodec) Unmarshal([]byte, any) error { return nil }
 
 func TestCheck_RefusesInvalidArguments(t *testing.T) {
 	open := openLedger("")
+	expect(t, "no Checksum", func(t testing.TB) { machinetest.Check(t, open, deposits()) }, "pass WithoutChecksum")
 	expect(t, "few commands", func(t testing.TB) { machinetest.Check(t, open, deposits()[:2]) }, "at least 3")
 	expect(t, "just enough commands", func(t testing.TB) { machinetest.Check(t, openDatabase(""), deposits()[:3]) })
 	expect(t, "an index", func(t testing.TB) {
-		machinetest.Check(t, open, append(deposits(), statemachine.Command[deposit]{Index: 7}))
+		machinetest.Check(t, open, append(deposits(), statemachine.Command[deposit]{Index: 7}), noChecksum)
 	}, "commands[13] has an Index")
 	expect(t, "the state of another type", func(t testing.TB) {
 		machinetest.Check(t, open, deposits(), machinetest.WithState((*database).describe))
 	}, "WithState")
 	expect(t, "a codec that loses data", func(t testing.TB) {
-		machinetest.Check(t, open, deposits(), machinetest.WithCodec(lossyCodec{replica.JSON}))
+		machinetest.Check(t, open, deposits(), noChecksum, machinetest.WithCodec(lossyCodec{replica.JSON}))
 	}, "encode commands[0]")
 }

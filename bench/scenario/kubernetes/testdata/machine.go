@@ -28,8 +28,9 @@ func (m *marker) Apply(command statemachine.Command[string]) (bool, error) {
 	return true, nil
 }
 
-func (m *marker) Applied() (uint64, error) { return m.last, nil }
-func (m *marker) Close() error             { return nil }
+func (m *marker) Applied() (uint64, error)  { return m.last, nil }
+func (m *marker) Checksum() (uint64, error) { return m.last, nil }
+func (m *marker) Close() error              { return nil }
 
 func (m *marker) Snapshot() func(dir string) error {
 	saved := fmt.Append(nil, m.last)
