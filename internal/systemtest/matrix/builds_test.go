@@ -15,10 +15,14 @@ var builds = []event{
 	{name: "upgrade", shortSize: 3, needs: []requirement{machines}, play: upgrade},
 	{name: "early-rollback", shortSize: 2, needs: []requirement{machines}, play: rollBackBeforeUpgrade},
 	{name: "late-rollback", shortSize: 3, needs: []requirement{machines, spareVote}, play: rollBackAfterUpgrade},
-	{name: "failed-migration", shortSize: 1, needs: []requirement{machines}, play: failMigration},
 	{name: "canary-cannot-open", shortSize: 3, needs: []requirement{machines, spareVote}, play: faultyCanary},
 	{name: "all-open-empty", shortSize: 3, needs: []requirement{machines}, play: faultyEverywhere(opensEmpty)},
 	{name: "all-cannot-apply", shortSize: 2, needs: []requirement{machines}, play: faultyEverywhere(cannotApply)},
+	{name: "all-open-less", shortSize: 3, needs: []requirement{machines}, play: faultyEverywhere(opensLess)},
+	{name: "all-save-less", shortSize: 2, needs: []requirement{machines}, play: faultyEverywhere(savesLess)},
+	{name: "surge-opens-less", shortSize: 1, needs: []requirement{machines}, play: faultySurge(opensLess)},
+	{name: "surge-saves-less", shortSize: 3, needs: []requirement{machines}, play: faultySurge(savesLess)},
+	{name: "new-results", shortSize: 2, needs: []requirement{machines}, play: changeResults},
 }
 
 // machineBuild is the code of a tally.
@@ -26,6 +30,8 @@ type machineBuild struct {
 	// version is the highest one that the build supports.
 	version int
 	bug     machineBug
+	// negatesResults changes what Apply returns, but not what it does.
+	negatesResults bool
 }
 
 type machineBug int
@@ -38,6 +44,15 @@ const (
 	cannotApply
 	// cannotMigrate erases the state and its file, and then fails.
 	cannotMigrate
+
+	// The remaining bugs cause no error and change no result, so only a checksum reveals them.
+
+	// opensLess reads the index from its file, but not the marks, as if that field had been renamed.
+	opensLess
+	// savesLess leaves the marks out of its file.
+	savesLess
+	// misapplies stores each mark under another key.
+	misapplies
 )
 
 var errFaultyBuild = errors.New("the build is faulty")
@@ -146,4 +161,5 @@ func (w *world) deployFix() {
 	w.expectStoppedMachine(w.cluster.Node(w.anyNode()))
 	w.build.bug = noBug
 	rollingRestart(w)
+	w.awaitSoundMachines()
 }

@@ -19,6 +19,7 @@
 //   - A planned change suspends no node, except for one that its event has killed.
 //   - The event has had its effect. For example, a drained node has no replicas.
 //   - The replicas end equal, and a state machine applies no command twice.
+//   - A faulty build of a state machine halts its rollout, and its rollback needs no operator.
 //   - No Write or Read runs on a store before its hook has promoted it.
 //   - A job or a lock has one holder, and its tokens rise. A failure that leaves a quorum interrupts none elsewhere.
 //   - With a quorum, all partitions accept calls again within recoveryLimit, and without an operator.
@@ -31,5 +32,5 @@
 // random sequences of events. A failure prints the command that plays the same events again. The seed does not
 // determine the order of goroutines or the random timeouts of Raft, so a failure may take several runs to recur.
 // The flag -logs prints the logs of the nodes. The flag -lease sets their Failover.MinLease, and "make test-long" runs
-// everything with both the default and the shortest lease.
+// everything with both the default and the shortest lease. The flag -state-mib sets the size for TestLargeStates.
 package matrix

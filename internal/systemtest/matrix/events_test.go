@@ -7,8 +7,8 @@ import (
 
 // events are the columns of the matrix.
 var events = slices.Concat(
-	failures, degradations, storeFailures, absences, planned(slices.Concat(deployments, builds, operations, shifts)),
-	lateHooks,
+	failures, degradations, storeFailures, absences,
+	planned(slices.Concat(deployments, builds, rollouts, operations, shifts)), lateHooks,
 )
 
 // event is something that happens to a cluster.

@@ -54,6 +54,8 @@ type feature struct {
 	hasLongRequests bool
 	// hasMachines means that declare returns a *machinesApp.
 	hasMachines bool
+	// padding is the number of bytes that each partition of the machine "entries" has in addition to its keys.
+	padding int64
 	// hasHooks means that hooks keep the feature's data, and that the smaller release omits OnSplit.
 	hasHooks bool
 	// hasHolders means that calls need a job or a lock, which resumes up to successorDelay after its partition.
@@ -83,6 +85,7 @@ type process struct {
 	dataDir string
 	release release
 	build   machineBuild
+	padding int64
 	// isKilled becomes true just before the test kills the process.
 	isKilled *atomic.Bool
 	// database is shared by all processes of a world.

@@ -12,6 +12,7 @@ import (
 	"os"
 	"path/filepath"
 	"strconv"
+	"strings"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -29,6 +30,9 @@ const (
 	// trims every few calls, and a node that has missed a dozen copies a snapshot.
 	retainBytes = 1 << 10
 	tallyFile   = "tally.json"
+	paddingFile = "padding"
+	// checksumTimePerMiB makes the checksum of a large state slow in virtual time too.
+	checksumTimePerMiB = 10 * time.Millisecond
 )
 
 // mark is what a tally knows about a key.
@@ -41,12 +45,23 @@ type mark struct {
 type tallyState struct {
 	Last    uint64
 	Version int
+	// Padding is the size of paddingFile.
+	Padding int64
 	Marks   map[string]mark
 }
 
 func (s tallyState) write(dir string) error {
 	encoded, err := json.Marshal(s)
 	panicOn(err)
+	if s.Padding > 0 {
+		padding, err := os.OpenFile(filepath.Join(dir, paddingFile), os.O_CREATE|os.O_WRONLY, 0o600)
+		if err != nil {
+			return err
+		}
+		if err := errors.Join(padding.Truncate(s.Padding), padding.Close()); err != nil {
+			return err
+		}
+	}
 	path := filepath.Join(dir, tallyFile)
 	return errors.Join(os.WriteFile(path+".new", encoded, 0o600), fsutil.Rename(path+".new", path))
 }
@@ -75,8 +90,14 @@ func (m *tally) Apply(command statemachine.Command[[]byte]) (int, error) {
 		m.app.t.Errorf("%s applies %s for time %d, as command %d after %d",
 			m.dir, command.Key, count, command.Index, m.state.Last)
 	}
+	if m.app.build.bug == misapplies {
+		command.Key = strings.ToUpper(command.Key)
+	}
 	m.state.Last = command.Index
 	m.state.Marks[command.Key] = mark{Count: count, Index: command.Index}
+	if m.app.build.negatesResults {
+		return -count, nil
+	}
 	return count, nil
 }
 
@@ -95,7 +116,8 @@ func (m *tally) Migrate(version int) error {
 }
 
 func (m *tally) Snapshot() func(dir string) error {
-	state := tallyState{Last: m.state.Last, Version: m.state.Version, Marks: maps.Clone(m.state.Marks)}
+	state := m.state
+	state.Marks = maps.Clone(state.Marks)
 	return func(dir string) error { return m.app.store(state, dir, time.Duration(m.app.saveTime.Load())) }
 }
 
@@ -107,6 +129,7 @@ func (m *tally) Prune(keep func(key string) bool) error {
 }
 
 func (m *tally) Checksum() (uint64, error) {
+	time.Sleep(time.Duration(m.state.Padding>>20) * checksumTimePerMiB)
 	encoded, err := json.Marshal(m.state)
 	return uint64(crc32.ChecksumIEEE(encoded)), err
 }
@@ -191,12 +214,18 @@ func (a *machinesApp) openTally(name, dir string) (*tally, error) {
 		return nil, errFaultyBuild
 	}
 	m := &tally{app: a, name: name, dir: dir, state: tallyState{Version: 1, Marks: make(map[string]mark)}}
+	if name == "entries" {
+		m.state.Padding = a.padding
+	}
 	encoded, err := os.ReadFile(filepath.Join(dir, tallyFile))
 	if err == nil && a.build.bug != opensEmpty {
 		err = json.Unmarshal(encoded, &m.state)
 	}
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return nil, err
+	}
+	if a.build.bug == opensLess {
+		clear(m.state.Marks)
 	}
 	if m.state.Version > a.build.version {
 		a.t.Errorf("a build of version %d opens %s, which has version %d", a.build.version, dir, m.state.Version)
@@ -215,6 +244,9 @@ func (a *machinesApp) store(state tallyState, dir string, delay time.Duration) e
 		if a.isKilled.Load() {
 			return errors.New("the process was killed")
 		}
+	}
+	if a.build.bug == savesLess {
+		state.Marks = map[string]mark{}
 	}
 	return state.write(dir)
 }
@@ -258,7 +290,7 @@ func (s *machineStore) call(ctx context.Context, key string) error {
 		padding = make([]byte, retainBytes)
 	}
 	count, err := s.proposer.Propose(ctx, key, padding)
-	if err == nil && count != 1 {
+	if err == nil && count != 1 && count != -1 { // See machineBuild.negatesResults.
 		return fmt.Errorf("the result of the only command for %s is %d", key, count)
 	}
 	return err

@@ -16,6 +16,7 @@ var (
 	seedFlag      = flag.Uint64("seed", 0, "play only the random sequences of this seed")
 	sequencesFlag = flag.Int("sequences", 20, "the number of random sequences for each feature")
 	leaseFlag     = flag.Duration("lease", 0, "Failover.MinLease of all nodes; 0 is the library's default")
+	stateFlag     = flag.Int64("state-mib", 1, "the size of each partition in TestLargeStates, in MiB")
 	logsFlag      = flag.Bool("logs", false, "print the logs of the nodes")
 )
 
@@ -77,6 +78,23 @@ func TestShortestLease(t *testing.T) {
 			e := events[slices.IndexFunc(events, func(e event) bool { return e.name == cell.event })]
 			bubble.Test(t, func(t *testing.T) { newWorld(t, f, 3, 1, lease.MinDuration).play(e) })
 		})
+	}
+}
+
+// TestLargeStates rolls out each faulty build over states of the size -state-mib, because no size may switch a
+// comparison off. Its cells run in turn: with 100 MiB, each needs about 10 GB in the temporary directory.
+func TestLargeStates(t *testing.T) {
+	const size = 3
+	for _, f := range features {
+		f.padding = *stateFlag << 20
+		for _, e := range planned(slices.Clone(rollouts)) {
+			if e.whyNot(f, size) != "" || testing.Short() && e.shortSize != size {
+				continue
+			}
+			t.Run(cellName(f, e, size), func(t *testing.T) {
+				bubble.Test(t, func(t *testing.T) { newWorld(t, f, size, 1, *leaseFlag).play(e) })
+			})
+		}
 	}
 }
 

@@ -94,7 +94,7 @@ func (w *world) declare(node *clusterkit.ClusterKit) app {
 	w.killed.Store(i, isKilled)
 	return w.feature.declare(process{
 		t: w.t, node: node, dataDir: w.cluster.DataDir(i), release: w.releases[i], database: &w.database,
-		holders: w.holders, copies: &w.copies, isKilled: isKilled, build: w.build,
+		holders: w.holders, copies: &w.copies, isKilled: isKilled, build: w.build, padding: w.feature.padding,
 	})
 }
 
