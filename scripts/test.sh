@@ -174,9 +174,10 @@ step_gin() { ## a route behind gin
 	go test -C examples/interop/gin -tags nomsgpack -count=1 ./...
 }
 
-step_sqlite() { ## the module examples/sqlite, and its script
+step_sqlite() { ## the module examples/sqlite, and its scripts
 	go test -C examples/sqlite -count=1 -timeout 15m ./...
 	in_modules examples/sqlite ./run.sh
+	in_modules examples/sqlite ./rollout.sh
 }
 
 step_cross() { ## compile and vet for macOS, Windows, and Linux on arm64 and 386
