@@ -421,7 +421,7 @@ func (c *cluster) check() {
 			c.t.Fatalf("%s has the checksums %+v, %v; want %d", p.ID, checksums, err, p.InSync())
 		}
 		for id, checksum := range checksums {
-			if checksum.Problem != "" || checksum != checksums[p.Primary] {
+			if checksum.Problem != "" || checksum.Sum != checksums[p.Primary].Sum {
 				c.t.Errorf("%s has %+v on %s, and %+v on its primary", p.ID, checksum, id, checksums[p.Primary])
 			}
 		}

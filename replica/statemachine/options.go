@@ -24,10 +24,12 @@ type options struct {
 	retainBytes           int64
 	concurrentReads       bool
 	version               int
+	checksumVersion       int
 }
 
 func collectOptions(list []Option) (options, error) {
 	o := options{applyTimeout: machine.DefaultApplyTimeout, retainBytes: machine.DefaultRetainBytes, version: 1}
+	o.checksumVersion = 1
 	for _, option := range list {
 		if option.apply != nil {
 			option.apply(&o)
@@ -40,6 +42,8 @@ func collectOptions(list []Option) (options, error) {
 		return o, fmt.Errorf("%w: the apply timeout is %v: use 1 s to 24 h", replica.ErrInvalid, o.applyTimeout)
 	case o.version < 1 || o.version > maxVersion:
 		return o, fmt.Errorf("%w: the version is %d: use 1 to %d", replica.ErrInvalid, o.version, maxVersion)
+	case o.checksumVersion < 1:
+		return o, fmt.Errorf("%w: the checksum version is %d: use 1 or more", replica.ErrInvalid, o.checksumVersion)
 	case o.retainBytes < minRetainBytes || o.retainBytes > 1<<50:
 		return o, fmt.Errorf("%w: the retained log has %d bytes: use 1 KiB to 1 PiB", replica.ErrInvalid, o.retainBytes)
 	}
@@ -58,6 +62,13 @@ func WithCodec(codec replica.Codec) Option { return Option{func(o *options) { o.
 // The build must still open the states of earlier versions, and follow Command.Version, because the cluster keeps its
 // version until [Set.Upgrade]. A new machine starts at the version of the first node that declares it.
 func WithVersion(n int) Option { return Option{func(o *options) { o.version = n }} }
+
+// WithChecksumVersion declares the version of the machine's Checksum method, from 1 on. The default is 1. Dial ignores
+// it. Raise it when a build returns another checksum for the same state on purpose, or its rollout halts.
+//
+// ClusterKit compares only checksums of the same version, so nothing checks that build: give it no other change. Each
+// node keeps its old states, and health has the warning machine_set_aside until you delete them.
+func WithChecksumVersion(n int) Option { return Option{func(o *options) { o.checksumVersion = n }} }
 
 // WithTimeout limits a call whose context has no deadline. It does not limit the function of Read. The default is 10 s.
 func WithTimeout(d time.Duration) Option { return Option{func(o *options) { o.timeout = d }} }

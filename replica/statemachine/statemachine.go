@@ -101,7 +101,7 @@ func (s *Set[M, C, R]) declare(name string, open func(string) (M, error), list [
 		},
 		Syncs: implements[M, Syncer](), Prunes: implements[M, Pruner](), Checksums: implements[M, Checksummer](),
 		ApplyTimeout: o.applyTimeout, RetainBytes: o.retainBytes, Version: o.version,
-		ConcurrentReads: o.concurrentReads, Migrates: implements[M, Migrator](),
+		ConcurrentReads: o.concurrentReads, Migrates: implements[M, Migrator](), ChecksumVersion: o.checksumVersion,
 	}
 	record := topology.Table{Name: name, Format: s.commands.Format(), Version: o.version}
 	record.Options.StateMachine = true

@@ -190,6 +190,9 @@ func Describe(s topology.ServiceProblem) public.Problem {
 	case public.ProblemMachineSetAside:
 		p.Severity = public.SeverityWarning
 		p.Message = fmt.Sprintf("%s keeps a state of %s that may have data which the cluster lacks", s.Node, what)
+		if s.Error != "" { // It is a fixed text, so anyone may see it.
+			p.Message, p.Error = p.Message+": "+s.Error, ""
+		}
 		p.Advice = "take what you need from DataDir/machines/*/set-aside-* on that node, and delete those directories"
 	case public.ProblemMachineDiffers:
 		p.Message = fmt.Sprintf("%s differs on %s, in %s", what, s.Node, where)

@@ -63,6 +63,12 @@ type applier struct {
 	snapshots   sync.WaitGroup
 	checkpoints checkpointer
 
+	// savedChecksumErr is errContradicted once the state has failed that test, and hasPassedAlone means that it has
+	// passed. An uncompared state avoids saves until rollbackEnd. See new_build.go.
+	savedChecksumErr error
+	hasPassedAlone   bool
+	rollbackEnd      time.Time
+
 	// needsCopy means that the directory must be replaced, although its manifest may fit the log.
 	needsCopy bool
 	// neededVersion is the version that this session has tried to reach, or 0. An older snapshot would not help it.
@@ -119,8 +125,7 @@ func (a *applier) runSession() error {
 		return a.keepFiles()
 	}
 	a.setPhase(PhaseOpening)
-	a.compareStopChecksum()
-	if err := a.openInstance(); err != nil {
+	if err := a.openUnderThisBuild(); err != nil {
 		return err
 	}
 	if err := a.pruneIfNeeded(); err != nil {
@@ -246,7 +251,7 @@ func (a *applier) recordFault(err error) {
 	a.faultAt = time.Now()
 	a.update(func() {
 		a.failedCommand = a.step.index
-		a.fault = &fault{index: a.step.index, text: err.Error()}
+		a.fault = &fault{index: a.step.index, text: err.Error(), cause: err}
 		if a.step.name != "" && guard.FaultOf(err) != nil {
 			a.fault.text = a.step.name + ": " + a.fault.text
 		}
@@ -294,7 +299,7 @@ func (a *applier) pauseAfterFault(cause error, rewrites uint64) {
 		}
 	}
 	// On a starting node, a copy that passes the command would hide a faulty build from the rollout.
-	mayCopy := a.failedCommand == 0 || a.manager.host.WasReady()
+	mayCopy := (a.failedCommand == 0 || a.manager.host.WasReady()) && !errors.Is(cause, errContradicted)
 	if mayCopy && a.faults >= faultsBeforeCopy && a.hasState() {
 		// The failure is expected if every replica has this fault. The next session then tries the old state again.
 		_ = guard.Isolate(func() error { return a.copyFromPeer(max(a.failedCommand, a.dir.Manifest().Index)) })

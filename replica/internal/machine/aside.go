@@ -18,7 +18,10 @@ import (
 // The log may have been trimmed by then, so it cannot tell such a state from one that is merely old. Each manifest
 // therefore counts the partition's losses that its state is known to have survived.
 
-const reasonLoss = "the partition may have lost commands that this state has"
+const (
+	reasonLoss       = "the partition may have lost commands that this state has"
+	reasonDifference = "it has differed from the state of another replica"
+)
 
 // setAside keeps the current state for an operator. The state remains the current one, and may be open. Whatever
 // replaces or deletes it later, even after a restart, moves it away instead. A repetition keeps no second copy.
@@ -50,8 +53,8 @@ func predatesLoss(dir *statedir.Dir, p *topology.Partition) bool {
 // keepIfLastCopy sets the state aside if another replica's snapshot may lack some of its commands, or if the checks of
 // that snapshot show that it may have applied them in another way.
 func (a *applier) keepIfLastCopy(replacement statedir.Checks) error {
-	if a.hasState() && replacement.Differs() && !a.dir.Manifest().Checks.Differs() {
-		return a.setAside("the snapshot that has replaced it is known to differ")
+	if a.hasState() && replacement.Difference() != a.dir.Manifest().Checks.Difference() {
+		return a.setAside(reasonDifference)
 	}
 	p := a.manager.host.Topology().Partitions[a.partition]
 	a.mu.Lock()
@@ -64,14 +67,19 @@ func (a *applier) keepIfLastCopy(replacement statedir.Checks) error {
 	return a.setAside(reasonLoss)
 }
 
-// keepIfLastCopy sets aside the state of a replica that the node no longer has, if it predates a loss.
+// keepIfLastCopy sets aside the state of a replica that the node no longer has, if it differs or predates a loss.
 func (m *Manager) keepIfLastCopy(path string, partition int) error {
 	t := m.host.Topology()
-	if partition >= len(t.Partitions) || t.Partitions[partition].Losses == 0 || wasDropped(t, filepath.Dir(path)) {
+	if partition >= len(t.Partitions) || wasDropped(t, filepath.Dir(path)) {
 		return nil
 	}
 	dir, err := statedir.Open(path)
-	if dir != nil && (dir.Manifest() == nil || predatesLoss(dir, t.Partitions[partition])) {
+	switch p := t.Partitions[partition]; {
+	case dir != nil && dir.Manifest() != nil && dir.Manifest().Checks.Differs():
+		return dir.SetAside(reasonDifference)
+	case p.Losses == 0:
+		return nil
+	case dir != nil && (dir.Manifest() == nil || predatesLoss(dir, p)):
 		return dir.SetAside(reasonLoss)
 	}
 	return err
@@ -91,7 +99,11 @@ func (m *Manager) findSetAside() {
 			}
 		}
 		problem := topology.ServiceProblem{Kind: topology.ProblemMachineSetAside, Node: m.host.ID(), Machine: name}
-		if statedir.HasSetAside(filepath.Join(root, dir.Name())) && !slices.Contains(problems, problem) {
+		path := filepath.Join(root, dir.Name())
+		if statedir.HasReason(path, reasonUncompared) {
+			problem.Error = reasonUncompared
+		}
+		if (problem.Error != "" || statedir.HasSetAside(path)) && !slices.Contains(problems, problem) {
 			problems = append(problems, problem)
 		}
 	}

@@ -79,9 +79,6 @@ func (m *Manager) exportSource(
 	if r.instance != view.instance {
 		return nil, 0, ErrChanged
 	}
-	if r.comparer.pending > 0 {
-		return nil, 0, notReadyError{errors.New("it is comparing its state with that of its last stop")}
-	}
 	return r, r.applied, nil
 }
 

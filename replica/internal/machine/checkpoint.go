@@ -112,7 +112,7 @@ func (c *checkpointer) startIfDue() error {
 	isAwaited := max(a.log.floor, a.comparer.wantedCheckpoint) > a.synced && a.last >= a.log.floor
 	isLogLong := c.bytes >= a.log.retainBytes()
 	a.mu.Unlock()
-	if a.comparer.isSuspect() && !isAwaited && !isLogLong && !a.manager.server.Storage().Full() {
+	if a.isSuspect() && !isAwaited && !isLogLong && !a.manager.server.Storage().Full() {
 		return a.ctx.Err() // A rollback can still start from the last checkpoint.
 	}
 	if a.machine.Syncs {
@@ -175,6 +175,7 @@ func (c *checkpointer) currentHeader() statedir.Header {
 		previous.Limit = manifest.Index + 1 // That is where the directory opens if this Sync has had no effect.
 	}
 	header.Previous, header.LogBytes, header.Limit, header.StopChecksum = &previous, c.bytes, a.last+1, c.stopChecksum
+	header.ChecksumVersion = a.machine.ChecksumVersion
 	return header
 }
 

@@ -21,14 +21,14 @@ import (
 //  1. Each replica saves a snapshot, and opens it. Suppose that they have the commands up to 900, 903 and 901. A common
 //     start would not help, because the snapshot of a database may include later commands.
 //  2. Each applies its log to the copy up to 903, and calls Checksum.
-//  3. Each gets a verdict (compare.go), and records it.
+//  3. Each gets a verdict (package verdict), and records it.
 
-var errLogMovedOn = errors.New("a trim, a split or an upgrade has come between")
+var errLogMovedOn error = notReadyError{errors.New("a trim, a split or an upgrade has come between")}
 
 // openCopy saves and opens a snapshot.
 func (in *inspected) openCopy(ctx context.Context) (err error) {
 	r := in.replica
-	if in.answer.IsUnsupported {
+	if !r.machine.Checksums {
 		return errors.ErrUnsupported
 	}
 	if err := r.manager.checkRoom(r.bytes.Load()); err != nil {
@@ -39,6 +39,7 @@ func (in *inspected) openCopy(ctx context.Context) (err error) {
 		return fmt.Errorf("save a snapshot: %w", err)
 	}
 	in.answer.Partitions, in.answer.Version = in.export.Partitions, in.export.Version()
+	in.answer.Checks = in.export.Checks
 	return in.readCopy("open the snapshot", func() (err error) {
 		in.answer.Index, err = r.machine.openInto(&in.copy, in.export.path, &in.export.Header)
 		return err
@@ -91,7 +92,7 @@ func (in *inspected) computeChecksum(ctx context.Context, index uint64) error {
 	defer in.dropCopy()
 	for in.answer.Index < index {
 		if !r.log.awaitRevision(ctx, index) || ctx.Err() != nil {
-			return errors.New("its log is not current")
+			return notReadyError{errors.New("its log is not current")}
 		}
 		if err := in.advanceCopy(index); err != nil {
 			return err
@@ -138,24 +139,26 @@ func (in *inspected) advanceCopy(through uint64) error {
 	return nil
 }
 
-// acceptVerdict records that the state was compared, and any Difference. With a Source, that node's snapshot replaces
-// the state. An agreement ends no earlier difference, because replicas also agree once a faulty build has reached all.
-func (in *inspected) acceptVerdict(ctx context.Context, verdict instruction) error {
-	r := in.replica
+// acceptVerdict records the step's Verdict. With a Source, that node's snapshot replaces the state.
+func (in *inspected) acceptVerdict(ctx context.Context, step instruction) error {
+	r, v := in.replica, step.Verdict
 	in.dropCopy()
-	r.comparer.isCompared.Store(true)
 	if in.answer.Partitions == 0 {
 		return errors.New("it has no snapshot") // The retries of the saver report and replace the state.
 	}
-	build := r.manager.config.Build()
 	err := r.comparer.recordChecks(func(checks *statedir.Checks) {
 		if r.copier.installed.Load() != in.copiesBefore {
 			return
 		}
-		checks.Build, checks.ChecksumDiffers = build, cmp.Or(checks.ChecksumDiffers, verdict.Difference)
+		if checks.ChecksumDiffers = v.Difference; step.Source == "" { // Otherwise it tries again if the copy fails.
+			checks.Standing, checks.Rollout = v.Standing, v.Rollout
+		}
+		if checks.DoubtedAt <= in.answer.Index && r.durableState().Version() == in.answer.Version {
+			checks.DoubtedAt = 0
+		}
 	})
-	if err != nil || verdict.Source == "" || r.copier.installed.Load() != in.copiesBefore {
+	if err != nil || step.Source == "" || r.copier.installed.Load() != in.copiesBefore {
 		return err
 	}
-	return r.copier.replace(ctx, verdict.Source, nil)
+	return r.copier.replace(ctx, step.Source, nil)
 }

@@ -12,12 +12,16 @@ import (
 	"github.com/skshohagmiah/clusterkit/http/api"
 	"github.com/skshohagmiah/clusterkit/internal/control/topology"
 	"github.com/skshohagmiah/clusterkit/internal/util/wakeup"
+	"github.com/skshohagmiah/clusterkit/replica/internal/machine/statedir"
+	"github.com/skshohagmiah/clusterkit/replica/internal/machine/verdict"
 )
 
 const (
 	// A comparison is repeated if a replica has no checksum, because a restart or a split may have come between.
 	compareAttempts = 3
 	comparePause    = time.Second
+	// unreadableDifference is followed by the error.
+	unreadableDifference = "its state cannot be read: "
 )
 
 var errNoRunningReplica = errors.New("no running replica has a complete copy")
@@ -49,12 +53,12 @@ func (m *Manager) compareWithRetries(
 		return nil, false
 	}
 	mayImprove := func(c Answer) bool {
-		return c.Problem != "" && !c.IsUnsupported && !c.LacksRoom && !c.IsUnreadable
+		return c.Problem != "" && !c.isUnsupported() && !c.LacksRoom && !c.IsUnreadable
 	}
 	for attempt := 1; ; attempt++ {
 		t := m.host.Topology()
 		answers, err := m.Checksums(ctx, t, record, partition)
-		findings, isSupported = judgeChecksums(answers, t.Partitions[partition], record.Name)
+		findings, isSupported = listFindings(answers, t.Partitions[partition].ID, record.Name)
 		if len(answers) == 0 {
 			cause := cmp.Or(err, errNoRunningReplica)
 			findings = []api.Finding{{Kind: api.FindingUnchecked, Detail: "cannot compare: " + cause.Error()}}
@@ -72,16 +76,17 @@ func (m *Manager) compareWithRetries(
 func (m *Manager) Checksums(
 	ctx context.Context, t *topology.Topology, record *topology.Table, partition int,
 ) (map[string]Answer, error) {
-	in := m.inspect(ctx, record, partition, comparableNodes(t, partition))
+	in := m.inspect(ctx, record, partition, comparableNodes(t, record, partition))
 	defer in.close()
-	in.compare(t.Partitions[partition].Primary)
+	in.compare()
 	return in.answers, ctx.Err()
 }
 
 // comparableNodes returns the running nodes that have a complete copy of a partition.
-func comparableNodes(t *topology.Topology, partition int) (nodes []string) {
+func comparableNodes(t *topology.Topology, record *topology.Table, partition int) (nodes []string) {
 	for _, r := range t.Partitions[partition].Replicas {
-		if t.Active(r.Node) && (r.State == topology.ReplicaInSync || r.State == topology.ReplicaLagging) {
+		differs := r.MachineStopped && t.Node(r.Node).HasMachineProblem(record.Name, topology.ProblemMachineDiffers)
+		if t.Active(r.Node) && (r.State == topology.ReplicaInSync || r.State == topology.ReplicaLagging || differs) {
 			nodes = append(nodes, r.Node)
 		}
 	}
@@ -89,14 +94,14 @@ func comparableNodes(t *topology.Topology, partition int) (nodes []string) {
 }
 
 // compare leaves the checksums in the answers, and gives each replica its verdict.
-func (in *inspection) compare(primary string) {
+func (in *inspection) compare() {
 	in.computeChecksums()
 	answers := maps.Clone(in.answers)
 	defer func() { in.answers = answers }()
-	for node, verdict := range decideVerdicts(answers, primary) {
-		in.instruct(verdict, node)
+	for node, step := range decideVerdicts(answers) {
+		in.instruct(step, node)
 		answer := answers[node]
-		answer.IsReplaced = verdict.Source != "" && in.answers[node].Problem == ""
+		answer.IsReplaced = step.Source != "" && in.answers[node].Problem == ""
 		answers[node] = answer
 	}
 }
@@ -108,91 +113,71 @@ func (in *inspection) computeChecksums() {
 	answers, voters := in.answers, in.working()
 	for _, node := range voters {
 		if a, b := answers[node], answers[voters[0]]; a.Partitions != b.Partitions || a.Version != b.Version {
-			answers[node] = Answer{Problem: errLogMovedOn.Error()}
+			answers[node] = Answer{Problem: errLogMovedOn.Error(), IsBusy: true}
 		}
 	}
 }
 
 // decideVerdicts returns a requestVerdict for each node about which the checksums say anything.
-func decideVerdicts(answers map[string]Answer, primary string) map[string]instruction {
-	reference, voters := referenceNodes(answers, primary)
-	trusted := slices.IndexFunc(reference, func(node string) bool { return !answers[node].Differs })
-	verdicts := make(map[string]instruction)
-	for node, answer := range answers {
-		verdict := instruction{Kind: requestVerdict}
-		switch {
-		case answer.IsUnreadable && voters > 0:
-			verdict.Difference = unreadableDifference + answer.Problem
-			if trusted >= 0 {
-				verdict.Source = reference[trusted]
-			}
-		case answer.Problem != "" || voters < 2:
-			continue
-		case !slices.Contains(reference, node):
-			verdict.Difference = "its checksum is not that of " + reference[0] + " after the same commands"
+func decideVerdicts(answers map[string]Answer) map[string]instruction {
+	var all []verdict.Replica
+	for _, node := range slices.Sorted(maps.Keys(answers)) {
+		if answers[node].Problem == "" {
+			all = append(all, answers[node].of(node))
 		}
-		verdicts[node] = verdict
 	}
-	return verdicts
+	steps := make(map[string]instruction)
+	for node, answer := range answers {
+		step, own := instruction{Kind: requestVerdict}, answer.of(node)
+		var exists bool
+		if step.Verdict, exists = verdict.Decide(own, all); answer.Problem != "" {
+			step.Verdict, exists = verdict.OnUnreadable(own, all, unreadableDifference+answer.Problem)
+			exists = exists && answer.IsUnreadable
+		}
+		// After a rollback, the difference is probably what the faulty build has left. The copy is pending again, so a
+		// build that is still faulty gets no second one.
+		isSpoiled := answer.IsUnreadable || (own.Standing == statedir.Pending && own.IsRollback)
+		if isSpoiled && step.Verdict.Difference != "" && (own.Standing.Serves() || !answer.HasCopied) {
+			step.Source = step.Verdict.Right
+		}
+		if exists {
+			steps[node] = step
+		}
+	}
+	return steps
 }
 
-// judgeChecksums returns a finding for each node whose checksum is missing or wrong, or that is known to differ, sorted
+// listFindings returns a finding for each node whose checksum is missing or wrong, or that is known to differ, sorted
 // by node. It returns false if no node's machine has a Checksum method. name is that of the machine.
-func judgeChecksums(
-	answers map[string]Answer, p *topology.Partition, name string,
-) (findings []api.Finding, isSupported bool) {
-	nodes := slices.Sorted(maps.Keys(answers))
-	if len(nodes) > 0 && !slices.ContainsFunc(nodes, func(node string) bool { return !answers[node].IsUnsupported }) {
+func listFindings(answers map[string]Answer, partitionID, name string) (findings []api.Finding, isSupported bool) {
+	nodes, steps := slices.Sorted(maps.Keys(answers)), decideVerdicts(answers)
+	if len(nodes) > 0 && !slices.ContainsFunc(nodes, func(node string) bool { return !answers[node].isUnsupported() }) {
 		return nil, false
 	}
-	reference, voters := referenceNodes(answers, p.Primary)
 	for _, node := range nodes {
-		finding := api.Finding{Kind: api.FindingUnchecked, Node: node}
-		switch answer := answers[node]; {
-		case answer.IsUnsupported:
+		answer, finding := answers[node], api.Finding{Kind: api.FindingUnchecked, Node: node}
+		hasNewerSum := func(other string) bool { return answers[other].ChecksumVersion > answer.ChecksumVersion }
+		switch step, hasVerdict := steps[node]; {
+		case answer.isUnsupported():
 			finding.Detail = "its build has no Checksum method for the machine"
-		case answer.IsUnreadable && voters > 0:
+		case answer.IsUnreadable && hasVerdict:
 			finding.Kind, finding.Repaired = api.FindingDamaged, answer.IsReplaced
-			finding.Detail = unreadableDifference + answer.Problem
+			finding.Detail = step.Verdict.Difference
 		case answer.Problem != "":
 			finding.Detail = "skipped its checksum: " + answer.Problem
-		case !slices.Contains(reference, node):
+		case step.Verdict.Difference != "":
 			finding.Kind = api.FindingDiverged
-			finding.Detail = fmt.Sprintf("its state differs from that on %[1]s after the same commands: fix the "+
-				`cause; if %[1]s is right, run "clusterkit machine repair %[2]s %[3]s --from %[1]s"`,
-				reference[0], name, p.ID)
-		case answer.Differs:
+			finding.Detail = fmt.Sprintf(`%s: fix the cause, and run "clusterkit machine repair %s %s --from %s"`,
+				step.Verdict.Difference, name, partitionID, cmp.Or(step.Verdict.Right, "NODE"))
+		case answer.Checks.NeedsRepair != "" || (answer.Checks.Differs() && !hasVerdict):
 			finding.Kind = api.FindingDiverged
 			finding.Detail = `an earlier comparison has found a difference: follow the advice of "clusterkit status"`
+		case slices.ContainsFunc(nodes, hasNewerSum):
+			finding.Detail = "its build has an older version of Checksum: finish the rollout"
 		default:
 			continue
 		}
 		findings = append(findings, finding)
 	}
 	return findings, true
-}
-
-// referenceNodes returns the sorted nodes whose sum counts as right, and the number of nodes that have a sum.
-//
-// Suppose that three replicas have the sums 7, 7 and 9. The third is wrong, even if it is the primary. With 7, 8 and 9
-// nothing shows which is right, so the primary's counts, because callers have seen its results. Without that, the first
-// node's does.
-func referenceNodes(answers map[string]Answer, primary string) (reference []string, voters int) {
-	nodesBySum := make(map[uint64][]string)
-	for _, node := range slices.Sorted(maps.Keys(answers)) {
-		if answer := answers[node]; !answer.IsUnsupported && answer.Problem == "" {
-			nodesBySum[answer.Sum] = append(nodesBySum[answer.Sum], node)
-			voters++
-		}
-	}
-	for _, nodes := range nodesBySum {
-		switch {
-		case 2*len(nodes) > voters:
-			return nodes, voters
-		case slices.Contains(reference, primary):
-		case reference == nil || slices.Contains(nodes, primary) || nodes[0] < reference[0]:
-			reference = nodes
-		}
-	}
-	return reference, voters
 }

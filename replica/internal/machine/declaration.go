@@ -5,7 +5,6 @@ import (
 	"fmt"
 	"path/filepath"
 	"strings"
-	"sync/atomic"
 	"time"
 
 	"github.com/cespare/xxhash/v2"
@@ -40,6 +39,8 @@ type Declaration struct {
 	RetainBytes  int64
 	// Version is the highest version that the build supports.
 	Version int
+	// ChecksumVersion is positive. Only checksums of the same version can be compared.
+	ChecksumVersion int
 }
 
 // Instance is an open state machine, on encoded values. Package statemachine describes the methods.
@@ -66,7 +67,7 @@ type Result struct {
 	Problem string
 }
 
-// machine is a state machine of the catalog, between two drops or restores. Only its atomic fields change.
+// machine is a state machine of the catalog, between two drops or restores. It is immutable.
 type machine struct {
 	// Declaration has only its limits if the program lacks the machine.
 	Declaration
@@ -78,8 +79,6 @@ type machine struct {
 	roots int
 	// path is the directory that holds those of the replicas.
 	path string
-	// hasAgreed and hasDiffered record the verdicts on the new replicas of this process.
-	hasAgreed, hasDiffered atomic.Bool
 }
 
 func (m *machine) isDeclared() bool { return m.Open != nil }

@@ -13,6 +13,8 @@ import (
 	"github.com/skshohagmiah/clusterkit/internal/control/topology"
 	"github.com/skshohagmiah/clusterkit/internal/transport/jsonstream"
 	"github.com/skshohagmiah/clusterkit/internal/util/guard"
+	"github.com/skshohagmiah/clusterkit/replica/internal/machine/statedir"
+	"github.com/skshohagmiah/clusterkit/replica/internal/machine/verdict"
 )
 
 // inspection leads the replicas of one partition through the steps of a comparison or a repair. Any node can run one.
@@ -32,24 +34,32 @@ type Answer struct {
 	Index               uint64
 	Partitions, Version int
 	Sum                 uint64
-	// Differs means that the replica had a recorded difference at the start.
-	Differs bool `json:",omitempty"`
-	// IsUnsupported means that the node's machine has no Checksum method. Problem is why the step has failed.
-	IsUnsupported bool   `json:",omitempty"`
-	Problem       string `json:",omitempty"`
-	// IsUnreadable and LacksRoom mean that the Problem lies in the state, or in the free space.
-	IsUnreadable bool `json:",omitempty"`
-	LacksRoom    bool `json:",omitempty"`
+	// ChecksumVersion is that of the build, or 0 if it has no Checksum method or has not answered.
+	ChecksumVersion int             `json:",omitempty"`
+	Checks          statedir.Checks `json:",omitzero"`
+	// HasStopped means that the replica does not apply its log, and HasCopied that this process has installed a
+	// snapshot. HasSavedChecksum is replica.hasSavedChecksum.
+	HasStopped, HasCopied, HasSavedChecksum bool `json:",omitempty"`
+	// Problem is why the step has failed. It may lie in the state, in the free space, or only in the moment.
+	Problem                         string `json:",omitempty"`
+	IsUnreadable, LacksRoom, IsBusy bool   `json:",omitempty"`
 	// IsReplaced means that the snapshot of another replica has replaced an unreadable state.
 	IsReplaced bool `json:",omitempty"`
 }
 
+func (a Answer) isUnsupported() bool { return a.Problem == errors.ErrUnsupported.Error() }
+
+// of returns the answer as that of a node.
+func (a Answer) of(node string) verdict.Replica {
+	return verdict.Replica{Node: node, Checks: a.Checks, ChecksumVersion: a.ChecksumVersion, Sum: a.Sum}
+}
+
 // instruction is one step of an inspection. The methods of inspected describe the fields.
 type instruction struct {
-	Kind       requestKind
-	Index      uint64 `json:",omitempty"`
-	Source     string `json:",omitempty"`
-	Difference string `json:",omitempty"`
+	Kind    requestKind
+	Index   uint64          `json:",omitempty"`
+	Source  string          `json:",omitempty"`
+	Verdict verdict.Verdict `json:",omitzero"`
 }
 
 // inspect waits until it has reserved the replicas on some nodes. The caller must close the result.
@@ -158,9 +168,7 @@ func (in *inspected) serve(ctx context.Context, stream *jsonstream.Stream, giveU
 		defer time.AfterFunc(limit, giveUp).Stop()
 		in.dropCopy()
 	}()
-	r.mu.Lock()
-	in.answer = Answer{Index: r.applied, Differs: r.state.Checks.Differs(), IsUnsupported: !r.machine.Checksums}
-	r.mu.Unlock()
+	in.answer = r.describe()
 	for {
 		var step instruction
 		if stream.Send(in.answer) != nil || stream.Receive(&step) != nil {
@@ -174,7 +182,7 @@ func (in *inspected) serve(ctx context.Context, stream *jsonstream.Stream, giveU
 		overdue.Stop()
 		in.answer.Problem = ""
 		if err != nil {
-			in.answer.Problem, in.answer.LacksRoom = err.Error(), lacksRoom(err)
+			in.answer.Problem, in.answer.LacksRoom, in.answer.IsBusy = err.Error(), lacksRoom(err), isNotReady(err)
 		}
 	}
 }
@@ -188,7 +196,7 @@ func (in *inspected) follow(ctx context.Context, step instruction) error {
 	case requestVerdict:
 		return in.acceptVerdict(ctx, step)
 	case requestCheckpoint:
-		return in.checkpointThrough(ctx, step.Index)
+		return in.becomeSource(ctx, step.Index)
 	case requestReplacement:
 		return in.replaceFrom(ctx, step.Source)
 	case requestRepaired:

@@ -141,6 +141,16 @@ func (l *localLog) read(read func(format.CommandLog, kv.Iterator) error) (view l
 	return view, err
 }
 
+// lacks reports whether the log is readable, and has returns false for it.
+func (l *localLog) lacks(has func(format.CommandLog, kv.Iterator) (bool, error)) bool {
+	var isFound bool
+	_, err := l.read(func(log format.CommandLog, iterator kv.Iterator) (err error) {
+		isFound, err = has(log, iterator)
+		return err
+	})
+	return err == nil && !isFound
+}
+
 // fit is how a state relates to a log.
 type fit uint8
 

@@ -47,7 +47,7 @@ type Config struct {
 	Router  *router.Router
 	// Declared has the program's machines by name. The manager keeps the map.
 	Declared map[string]*Declaration
-	// Build identifies the binary. It may be called concurrently, and the first call may read the disk.
+	// Build identifies the binary. It may read the disk.
 	Build func() uint64
 }
 
@@ -58,6 +58,8 @@ type Manager struct {
 	host    tablehost.Host
 	logger  *slog.Logger
 	started time.Time
+	// build is Config.Build, or 0 if the program declares no machine.
+	build uint64
 	// server is set before Run, and so before the first replica exists.
 	server *server.Server
 
@@ -74,9 +76,11 @@ type Manager struct {
 	saves, sends    slots
 	// asideWarnings is nil until the first round of the janitor.
 	asideWarnings atomic.Pointer[[]topology.ServiceProblem]
-	// inspecting allows one inspection of a local replica. comparingBuild allows one call of compareOnce, so that an
+	// inspecting allows one inspection of a local replica. comparing allows one call of comparer.compare, so that an
 	// operator does not wait behind those of all partitions.
-	inspecting, comparingBuild *semaphore.Weighted
+	inspecting, comparing *semaphore.Weighted
+	// keeping allows one copy of an old state at a time, so that they do not all count on the same free space.
+	keeping *semaphore.Weighted
 	// isStopping is set by Stop.
 	isStopping atomic.Bool
 }
@@ -97,7 +101,10 @@ func NewManager(config Config) (*Manager, error) {
 		config: config, host: config.Host, logger: config.Options.Logger, started: time.Now(),
 		changed: make(chan struct{}, 1), untidy: make(chan struct{}, 1),
 		saves: make(slots, concurrentSaves), sends: make(slots, concurrentSends),
-		inspecting: semaphore.NewWeighted(1), comparingBuild: semaphore.NewWeighted(1),
+		inspecting: semaphore.NewWeighted(1), comparing: semaphore.NewWeighted(1), keeping: semaphore.NewWeighted(1),
+	}
+	if len(config.Declared) > 0 {
+		m.build = config.Build()
 	}
 	m.registry.Store(&registry{})
 	m.reports = newReportExchange(m)
@@ -125,7 +132,7 @@ func (m *Manager) Run(ctx context.Context) {
 	for r := range m.allReplicas {
 		r.awaitEnd(deadline)
 	}
-	deadline, cancel = context.WithTimeout(deadline, stopChecksumTime)
+	deadline, cancel = context.WithTimeout(deadline, spareChecksumTime)
 	defer cancel()
 	_ = m.inspecting.Acquire(deadline, 1) // A longer checksum ends on its own, in a temporary directory.
 }

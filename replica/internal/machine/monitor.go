@@ -11,6 +11,7 @@ import (
 	"github.com/skshohagmiah/clusterkit/internal/util/wakeup"
 	"github.com/skshohagmiah/clusterkit/replica/internal/engine"
 	"github.com/skshohagmiah/clusterkit/replica/internal/machine/progress"
+	"github.com/skshohagmiah/clusterkit/replica/internal/machine/statedir"
 	"github.com/skshohagmiah/clusterkit/replica/internal/server"
 	"github.com/skshohagmiah/clusterkit/replica/internal/tablestate"
 )
@@ -184,7 +185,9 @@ func (m *monitor) superviseAll(ctx context.Context, s survey) {
 				continue
 			}
 			r.observe(elapsed, costs)
-			if h, _ := r.health(p, own); h != server.MachinesSound {
+			if r.comparer.mustYield(s.topology, p, own) {
+				health[partition] = server.MachinesDamaged
+			} else if h, _ := r.health(p, own); h != server.MachinesSound {
 				health[partition] = max(health[partition], h)
 			}
 			report := r.report(p, own, log)
@@ -231,7 +234,8 @@ func (r *replica) observe(elapsed time.Duration, costs map[string]time.Duration)
 // health returns whether the replica counts as stopped, and if so why. own is its record in the partition p.
 func (r *replica) health(p *topology.Partition, own *topology.Replica) (health server.MachineHealth, cause fault) {
 	r.mu.Lock()
-	f, phase, parent, hasCaughtUp := r.faultLocked(), r.phase, r.awaitedParent, r.hasCaughtUp
+	f, phase, parent := cmp.Or(r.faultLocked(), r.comparer.faultLocked()), r.phase, r.awaitedParent
+	hasCaughtUp := r.hasCaughtUp && !r.hasStandingLocked(statedir.Pending)
 	copyProblem := cmp.Or(r.copier.failures.problem, "it is copying a snapshot")
 	behind := max(r.feed.lag(), time.Duration(r.feed.backlog())*r.commandTime)
 	r.mu.Unlock()
@@ -264,8 +268,7 @@ func (r *replica) report(p *topology.Partition, own *topology.Replica, log table
 		return report
 	}
 	report.Synced, report.Applied = r.synced, r.applied
-	report.IsNew, report.Differs = r.state.Checks.IsNew, r.state.Checks.Differs()
-	report.AwaitsComparison = r.comparer.holdsBackLocked() && !r.machine.mayCompareLater(p)
+	report.IsSuspect = r.machine.isDeclared() && !r.state.Checks.Standing.Serves()
 	// A comparison holds the log only while commands have room.
 	if r.comparer.heldLog != nil && r.log.volume.Bytes() < 2*r.log.retainBytes()+logLimitMargin/2 {
 		report.Synced = min(report.Synced, max(*r.comparer.heldLog, r.log.floor))

@@ -1,48 +1,43 @@
 package machine
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"io"
-	"maps"
 	"math/rand/v2"
 	"os"
-	"slices"
-	"strings"
-	"sync"
 	"time"
 
 	"github.com/cespare/xxhash/v2"
 
-	"github.com/skshohagmiah/clusterkit/internal/util/guard"
-	"github.com/skshohagmiah/clusterkit/internal/util/wakeup"
 	"github.com/skshohagmiah/clusterkit/replica/internal/format"
-	"github.com/skshohagmiah/clusterkit/replica/internal/kv"
 	"github.com/skshohagmiah/clusterkit/replica/internal/machine/statedir"
 )
 
 // New builds
 //
-// Suppose that a new build drops a field when it opens the state. No result shows that for a while. Each replica
-// therefore starts a comparison when it first runs under another binary.
+// Suppose that a new build drops a field when it opens the state. No result shows that for a while. A state that
+// another binary has run is therefore pending, whether the node has restarted or has just copied it. It serves no call,
+// keeps the node from being ready, and is not saved, until it has been compared with the first of these that exists:
 //
-// If all nodes restart together, they all drop the field, and agree. So a graceful stop records the checksum of the
-// running machine, and each start from that checkpoint has to find the same. A rollback that does ends the difference.
+//  1. A running replica that can vouch for it, the reference. The applier opens the state, and comparer.run compares.
+//  2. The checksum that the old build has saved at its stop. This state may be the only good one, so the applier tests
+//     a copy, and leaves the original closed if that fails.
+//  3. Nothing. The replica serves, and sets the old state aside.
 
 const (
-	// buildPollInterval is how often a node looks for a replica that it has to compare.
-	buildPollInterval = 250 * time.Millisecond
-	// maxComparePause is the longest pause after such a comparison has failed.
-	maxComparePause = time.Hour
-	// A start compares the states that have at most maxStopChecksumBytes. A stop has stopChecksumTime to begin the
-	// checksums that only serve that comparison.
-	stopChecksumTime     = time.Second
-	maxStopChecksumBytes = 64 << 20
+	// A replica without a reference asks each node for askTimeout, and for answerTimeout in all.
+	askTimeout, answerTimeout = time.Second, 10 * time.Second
+	// rollbackTime is how long an uncompared replica avoids saves, so that a rollback starts from the old state.
+	rollbackTime = time.Hour
 
-	stopDifference = "its checksum is not the one that the previous build had when it stopped"
-	// unreadableDifference is followed by the error.
-	unreadableDifference = "its state cannot be read: "
+	awaitsComparison = "waits for the comparison of its new build"
+	reasonUncompared = "nothing was compared when a new build started from it"
 )
+
+var errContradicted = errors.New("its checksum is not the one that the previous build has saved: " +
+	"roll back, or raise WithChecksumVersion if the change is intended")
 
 // UnknownBuild returns an identity that no other process has.
 func UnknownBuild() uint64 { return rand.Uint64() } //#nosec G404 -- it is no secret
@@ -61,194 +56,171 @@ func ExecutableBuild() uint64 {
 	return digest.Sum64()
 }
 
-// firstChecks returns the checks of an empty state. It needs no comparison unless it is going to replay commands.
-func (c *comparer) firstChecks() statedir.Checks {
-	r := c.replica
-	var isUsed bool
-	_, err := r.log.read(func(log format.CommandLog, iterator kv.Iterator) (err error) {
-		isUsed, err = log.IsUsed(iterator)
-		return err
-	})
-	if err != nil || isUsed || !r.machine.Checksums {
-		return statedir.Checks{IsNew: err != nil || isUsed}
+// underThisBuild returns what the stored checks of a state mean in this process.
+func (r *replica) underThisBuild(checks statedir.Checks) statedir.Checks {
+	if !r.machine.isDeclared() {
+		return checks
 	}
-	return statedir.Checks{Build: r.manager.config.Build()}
+	if checks = checks.Under(r.manager.build); !r.machine.Checksums {
+		checks.Standing = statedir.Trusted
+	}
+	return checks
 }
 
-// rereadState ends an unreadableDifference from before the start, if this process can read the state.
-//
-// Suppose that a faulty build opens no snapshot. A comparison takes that for a damaged state, and no copy can replace
-// it. The state is intact, however, so after a rollback it only needs the usual comparison of a new build.
-func (c *comparer) rereadState() {
-	r, self := c.replica, c.replica.manager.host.ID()
-	for attempt := 1; r.ctx.Err() == nil; attempt++ {
-		r.mu.Lock()
-		difference := r.state.Checks.ChecksumDiffers
-		r.mu.Unlock()
-		if !strings.HasPrefix(difference, unreadableDifference) {
-			return
-		}
-		in := r.manager.inspect(r.ctx, r.machine.record, r.partition, []string{self})
-		in.computeChecksums()
-		err := in.err()
-		if err == nil {
-			err = c.recordChecks(func(checks *statedir.Checks) {
-				if checks.ChecksumDiffers == difference {
-					checks.ChecksumDiffers, checks.Build = "", 0
-					c.isCompared.Store(false)
-				}
-			})
-		}
-		in.close()
-		if err == nil || in.answers[self].IsUnreadable {
-			return
-		}
-		wakeup.Sleep(r.ctx, wakeup.Backoff(attempt, buildPollInterval, maxComparePause))
-	}
+// hasStandingLocked reports whether the replica runs a state with a standing.
+func (r *replica) hasStandingLocked(standing statedir.Standing) bool {
+	return r.machine.isDeclared() && r.state.Partitions != 0 && r.state.Checks.Standing == standing
 }
 
-// compareNewBuild returns when the replica has been compared under this binary, or has ended.
-func (c *comparer) compareNewBuild() {
-	r := c.replica
-	m := r.manager
-	for failures := 0; !c.isCompared.Load() && wakeup.Sleep(r.ctx, buildPollInterval); {
-		t := m.host.Topology()
-		r.mu.Lock()
-		isReady := r.phase == PhaseApplying && r.hasCaughtUp && r.partition < len(t.Partitions) && c.pending == 0
-		isEmpty, checks := r.applied == 0, r.state.Checks
-		r.mu.Unlock()
-		if !isReady {
-			continue
-		}
-		build, nodes := m.config.Build(), comparableNodes(t, r.partition)
-		if isEmpty || checks.Build == build || checks.Differs() {
-			_ = c.recordChecks(func(checks *statedir.Checks) { checks.Build = build }) // The next start tries again.
-			return
-		}
-		if len(nodes) < 2 || !slices.Contains(nodes, m.host.ID()) {
-			continue
-		}
-		if problem := c.compareOnce(nodes); !c.isCompared.Load() && r.ctx.Err() == nil {
-			failures++
-			m.logger.Warn("skipped the comparison of a state machine under a new build, and will try again",
-				r.logAttrs("error", problem)...)
-			wakeup.Sleep(r.ctx, wakeup.Backoff(failures, comparePause, maxComparePause))
-		}
-	}
-}
-
-// compareOnce makes one attempt for compareNewBuild, and returns the problems of the nodes.
-func (c *comparer) compareOnce(nodes []string) error {
-	r := c.replica
-	m := r.manager
-	if err := m.comparingBuild.Acquire(r.ctx, 1); err != nil {
+// openUnderThisBuild is openInstance, with the precautions that a pending state needs.
+func (a *applier) openUnderThisBuild() error {
+	// The next start must know that this binary may have changed the files.
+	if err := a.amendChecks(func(*statedir.Checks) {}); err != nil {
 		return err
 	}
-	defer m.comparingBuild.Release(1)
-	in := m.inspect(r.ctx, r.machine.record, r.partition, nodes)
-	defer in.close()
-	if c.isCompared.Load() { // Another node has been faster.
-		return nil
+	if a.dir.Manifest().Checks.Standing != statedir.Pending || a.comparer.surveyPeers().reference != "" {
+		return a.openInstance()
 	}
-	// Replicas that are known to differ must not outvote the last one of the old build.
-	maps.DeleteFunc(in.answers, func(_ string, answer Answer) bool { return answer.Differs || answer.IsUnsupported })
-	if len(in.answers) < 2 {
-		c.isCompared.Store(true)
-		return nil
+	isSound, err := a.testSavedChecksum()
+	if err != nil {
+		return err
 	}
-	in.compare(m.host.Topology().Partitions[r.partition].Primary)
-	return in.err()
+	if isSound {
+		a.hasPassedAlone = true
+		err = a.amendChecks(func(checks *statedir.Checks) {
+			if checks.Standing = statedir.Trusted; checks.ChecksumDiffers != "" {
+				checks.ChecksumDiffers, checks.DoubtedAt = "", 1 // Only the others can show that it has ended.
+			}
+		})
+		return cmp.Or(err, errReopen)
+	}
+	// If all nodes restart together, another one may have saved a checksum.
+	for started := time.Now(); err == nil; err = a.wait(time.After(monitorInterval)) {
+		switch peers := a.comparer.surveyPeers(); {
+		case peers.reference != "":
+			return a.openInstance()
+		case peers.hasBuildFailed:
+			return errContradicted
+		case time.Since(started) >= peers.patience:
+			return a.openUncompared()
+		}
+	}
+	return err
 }
 
-// liveChecksum returns the checksum of the open instance, or 0 if it has none. Commands would wait, so it is for stops.
-func (a *applier) liveChecksum() (sum uint64) {
-	if !a.machine.Checksums {
-		return 0
+// peerSurvey is what the other replicas can do for a pending one.
+type peerSurvey struct {
+	// reference is a node that can vouch for it, or "". Without one, patience is how long one may take to appear.
+	reference string
+	patience  time.Duration
+	// hasBuildFailed means that the same build is contradicted on another node.
+	hasBuildFailed bool
+}
+
+func (c *comparer) surveyPeers() (peers peerSurvey) {
+	r, m := c.replica, c.replica.manager
+	t, own := m.host.Topology(), r.describe().of(m.host.ID())
+	if r.partition >= len(t.Partitions) {
+		return peerSurvey{patience: answerTimeout}
 	}
-	err := a.alongsideReads(func() error {
-		return guard.Isolate(func() (err error) {
-			sum, err = a.open.Checksum()
+	for _, node := range sources(t, r.partition, own.Node) {
+		var peer Answer
+		ctx, cancel := context.WithTimeout(r.ctx, askTimeout)
+		err := m.ask(ctx, node, newRequest(requestStanding, r.machine.record, r.partition, 0), &peer)
+		cancel()
+		switch {
+		case err != nil:
+			peers.patience = max(peers.patience, answerTimeout)
+		case peer.ChecksumVersion != own.ChecksumVersion:
+		case peer.Checks.Standing == statedir.Contradicted:
+			peers.hasBuildFailed = peers.hasBuildFailed || peer.Checks.SharesRollout(own.Checks)
+		case peer.HasStopped:
+		case peer.of(node).CanVouchFor(own) && c.referenceFailures.Load() < compareAttempts:
+			return peerSurvey{reference: node}
+		case peer.Checks.Standing == statedir.Pending && peer.HasSavedChecksum:
+			peers.patience = r.machine.slowStepTimeout()
+		}
+	}
+	return peers
+}
+
+// testSavedChecksum reports whether this build reads the closed state as the previous one has left it. It returns
+// false without an error if it cannot tell.
+func (a *applier) testSavedChecksum() (isSound bool, err error) {
+	header := a.dir.Manifest().Header
+	if header.Index == 0 && a.log.lacks(format.CommandLog.IsUsed) {
+		return true, nil
+	}
+	if a.savedChecksumErr != nil || !a.describe().HasSavedChecksum {
+		return false, a.savedChecksumErr
+	}
+	release, err := a.manager.saves.acquire(a.ctx)
+	if err != nil {
+		return false, err
+	}
+	defer release()
+	copied, err := a.copyIfRoom()
+	defer a.temps.remove(copied)
+	if err == nil && (copied != "" || a.machine.Syncs) { // On a full disk, an engine has only the original.
+		header.Limit = header.Index + 1 // An engine that has stored later commands cannot be compared.
+		err = a.callWithin(2*a.machine.slowStepTimeout(), "Checksum", func() error {
+			_, err := a.machine.probe(cmp.Or(copied, a.dir.StatePath()), &header)
 			return err
 		})
-	})
-	if err != nil {
-		return 0 // The next comparison reports a Checksum that fails.
+		a.endStep()
+		isSound = err == nil
 	}
-	return sum
+	if errors.Is(err, errOtherChecksum) {
+		a.savedChecksumErr = errContradicted
+	} else if !isSound {
+		a.update(func() { a.hasSavedChecksum = false })
+	}
+	return isSound, a.savedChecksumErr // openInstance reports the other errors, or recovers from them.
 }
 
-// recordStopChecksum adds the checksum to the checkpoint of a stopping replica, if that is current and lacks one.
-func (a *applier) recordStopChecksum() {
-	manifest := a.dir.Manifest()
-	isCurrent := a.last != 0 && a.last == manifest.Index && !a.openedBehind
-	if !isCurrent || manifest.StopChecksum != 0 || statedir.Size(a.dir.StatePath()) > maxStopChecksumBytes {
-		return
+// copyIfRoom is temps.copyState for the closed state. It returns "" if the disk has no room.
+func (a *applier) copyIfRoom() (string, error) {
+	if lacksRoom(a.manager.checkRoom(statedir.Size(a.dir.StatePath()))) {
+		return "", nil
 	}
-	ctx, cancel := context.WithTimeout(a.ctx, stopChecksumTime)
-	defer cancel()
-	if a.manager.inspecting.Acquire(ctx, 1) != nil {
-		return
-	}
-	sum := a.liveChecksum()
-	a.manager.inspecting.Release(1)
-	if sum != 0 {
-		// After a failure, the next build only has nothing to compare with.
-		_ = a.amendHeader(func(header *statedir.Header) { header.StopChecksum = sum })
-	}
+	return a.temps.copyState(a.dir.StatePath(), a.dir.Manifest().Header)
 }
 
-// compareStopChecksum copies a small state before it is opened, and compares the copy on another goroutine.
-func (a *applier) compareStopChecksum() {
-	stopped, copies, size := *a.dir.Manifest(), a.copier.installed.Load(), statedir.Size(a.dir.StatePath())
-	if stopped.StopChecksum == 0 || !a.machine.Checksums || size > maxStopChecksumBytes ||
-		a.manager.checkRoom(2*size) != nil {
-		return
-	}
-	stopped.Limit = stopped.Index + 1 // An engine that has stored later commands cannot be compared.
-	path, err := a.temps.copyState(a.dir.StatePath(), stopped.Header)
-	if err != nil {
-		a.temps.remove(path)
-		return
-	}
-	a.update(func() { a.comparer.pending++ })
-	detach(func() {
-		defer a.temps.remove(path)
-		if a.manager.inspecting.Acquire(a.ctx, 1) != nil {
-			return
+// openUncompared opens a state that nothing can vouch for, and keeps what the old build has left.
+func (a *applier) openUncompared() error {
+	if a.machine.Syncs { // It changes its only directory, perhaps as soon as it opens.
+		if err := a.manager.keeping.Acquire(a.ctx, 1); err != nil {
+			return err
 		}
-		end := sync.OnceFunc(func() {
-			a.update(func() { a.comparer.pending-- })
-			a.manager.inspecting.Release(1)
-			wakeup.Signal(a.wake)
-		})
-		defer end()
-		defer time.AfterFunc(a.machine.slowStepTimeout(), end).Stop()
-		_, err := a.machine.probe(path, &stopped.Header)
-		if err != nil && !errors.Is(err, errOtherChecksum) {
-			return // The applier or the next comparison reports it.
+		copied, err := a.copyIfRoom()
+		a.manager.keeping.Release(1)
+		defer a.temps.remove(copied)
+		if err == nil && copied != "" {
+			err = a.dir.SetCopyAside(copied, a.dir.Manifest(), reasonUncompared)
 		}
-		_ = a.runErrand(a.ctx, func(a *applier) error { // It fails only for a replica that has ended or hangs.
-			switch {
-			case a.copier.installed.Load() != copies:
-				return nil
-			case err != nil:
-				return a.noteStopDifference(&stopped, path)
-			}
-			return a.amendChecks(func(checks *statedir.Checks) {
-				if checks.ChecksumDiffers == stopDifference {
-					checks.ChecksumDiffers, checks.Build = "", 0 // It may have hidden a difference from the others.
-				}
-			})
-		})
-	})
-}
-
-// noteStopDifference records a difference from the last stop. It keeps the copy in path of what that stop has saved,
-// unless amendChecks can keep the original.
-func (a *applier) noteStopDifference(stopped *statedir.Manifest, path string) error {
-	err := a.amendChecks(func(checks *statedir.Checks) { checks.ChecksumDiffers = stopDifference })
-	if err != nil || (!a.machine.Syncs && a.dir.Manifest().Dir == stopped.Dir) {
+		if err != nil {
+			return err
+		}
+	}
+	if err := a.openInstance(); err != nil {
 		return err
 	}
-	return a.dir.SetCopyAside(path, stopped, stopDifference)
+	return a.proceedUncompared()
+}
+
+func (a *applier) proceedUncompared() error {
+	a.manager.logger.Warn("a state machine serves under a new build without a comparison", a.logAttrs()...)
+	if err := a.setAside(reasonUncompared); err != nil {
+		return err
+	}
+	a.hasPassedAlone, a.rollbackEnd = false, time.Now().Add(rollbackTime)
+	a.manager.findSetAside()
+	return a.amendChecks(func(checks *statedir.Checks) { checks.Standing = statedir.Uncompared })
+}
+
+// isSuspect reports whether a save might replace a good state by a wrong one.
+func (a *applier) isSuspect() bool {
+	checks := a.dir.Manifest().Checks
+	return !checks.Standing.Serves() || checks.Differs() ||
+		(checks.Standing == statedir.Uncompared && time.Now().Before(a.rollbackEnd))
 }

@@ -54,7 +54,8 @@ func (m *machine) probe(path string, header *statedir.Header) (last uint64, err 
 				err = errors.Join(err, instance.Close())
 			}
 		}()
-		if last, err = m.openInto(&instance, path, header); err != nil || header.StopChecksum == 0 || !m.Checksums {
+		if last, err = m.openInto(&instance, path, header); err != nil || header.StopChecksum == 0 ||
+			!m.Checksums || header.ChecksumVersion != m.ChecksumVersion {
 			return err
 		}
 		sum, err := instance.Checksum()
@@ -193,7 +194,11 @@ func (a *applier) publishState() {
 		synced = manifest.Index // No regular checkpoint is going to follow.
 	}
 	a.bytes.Store(max(a.bytes.Load(), manifest.Bytes())) // The janitor may not have measured a new state yet.
-	a.update(func() { a.state, a.synced, a.savedBytes = manifest.State, synced, manifest.Bytes() })
+	a.update(func() {
+		a.state, a.synced, a.savedBytes = manifest.State, synced, manifest.Bytes()
+		a.state.Checks = a.underThisBuild(manifest.Checks)
+		a.hasSavedChecksum = manifest.StopChecksum != 0 && manifest.ChecksumVersion == a.machine.ChecksumVersion
+	})
 }
 
 // amendHeader durably changes the description of the current state.

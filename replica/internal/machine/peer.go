@@ -15,7 +15,7 @@ import (
 //
 // No read has a deadline, because a snapshot takes as long as the application needs; but see copier.awaitOffer. The
 // stream fails when its peer is gone.
-const Protocol = "replica/machines/3"
+const Protocol = "replica/machines/4"
 
 // streamLimits has room for the reports of all replicas that two nodes can share.
 var streamLimits = jsonstream.Limits{ReceiveBytes: 64 << 20}
@@ -37,6 +37,8 @@ const (
 	// requestSkip and requestPromotion go to a primary, and get an fsm.Outcome; see Manager.decide.
 	requestSkip      requestKind = "skip"
 	requestPromotion requestKind = "promotion"
+	// requestStanding gets the first Answer of an inspection, without waiting for other inspections.
+	requestStanding requestKind = "standing"
 	// requestInspection gets an Answer, and another for each instruction that follows. Those have the next six kinds.
 	requestInspection  requestKind = "inspection"
 	requestCopy        requestKind = "copy"
@@ -160,6 +162,10 @@ func (m *Manager) serve(ctx context.Context, stream *jsonstream.Stream, node str
 		_ = stream.Send(r != nil && r.log.awaitRevision(ctx, request.Index))
 	case requestSkip, requestPromotion:
 		_ = stream.Send(m.decide(ctx, r, request))
+	case requestStanding:
+		if r != nil && (r.describe().HasStopped || r.durableState().Partitions != 0) { // Otherwise it is starting.
+			_ = stream.Send(r.describe())
+		}
 	case requestInspection:
 		m.serveInspection(ctx, stream, r)
 	}

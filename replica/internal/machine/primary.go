@@ -26,6 +26,7 @@ type leader struct {
 // primary is the state of a replica during one epoch in which this node is the primary.
 type primary struct {
 	epoch   uint64
+	since   time.Time
 	tracker *progress.Tracker
 	// awaitsClear is tablestate.LogStatus.AwaitsClear.
 	awaitsClear bool
@@ -66,7 +67,7 @@ func (l *leader) lead(
 		return
 	}
 	if l.role == nil || l.role.epoch != p.Epoch {
-		l.role = &primary{epoch: p.Epoch, tracker: progress.NewTracker(r.machine.ApplyTimeout)}
+		l.role = &primary{epoch: p.Epoch, since: time.Now(), tracker: progress.NewTracker(r.machine.ApplyTimeout)}
 		if p.LossEpoch == p.Epoch {
 			l.role.permit = &discardPermit{shard: shard, epoch: p.Epoch}
 		}
@@ -81,7 +82,6 @@ func (l *leader) lead(
 		role.permit = &discardPermit{shard: shard, epoch: p.Epoch}
 	}
 	reportOf := func(node string) progress.Report { return received[node][r.id()] }
-	role.tracker.PrimaryLeaves = !t.Node(p.Primary).Stays() || !t.Node(p.Primary).Eligible()
 	role.tracker.StopNeeds = stopNeeds(t, p)
 	role.tracker.LastOutsideZone = lastOutsideZone(t, p)
 	role.tracker.Update(time.Since(r.manager.started), p, r.log.floor, own, reportOf)

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/skshohagmiah/clusterkit/internal/control/topology"
+	"github.com/skshohagmiah/clusterkit/replica/internal/machine/statedir"
 	"github.com/skshohagmiah/clusterkit/replica/internal/server"
 )
 
@@ -26,7 +27,7 @@ func (m *Manager) Problems() (problems []topology.ServiceProblem) {
 			if problem, exists := r.problem(r.partitionIn(t)); exists {
 				count(problem)
 			}
-			if difference := r.durableState().Checks.Difference(); difference != "" && partition < len(t.Partitions) {
+			if difference := r.describe().Checks.Difference(); difference != "" && partition < len(t.Partitions) {
 				count(topology.ServiceProblem{
 					Kind: topology.ProblemMachineDiffers, Node: m.host.ID(), Machine: g.record.Name,
 					Partition: partition, Error: difference,
@@ -64,6 +65,10 @@ func (r *replica) problem(p *topology.Partition) (problem topology.ServiceProble
 		problem.Failures = r.copier.failures.rounds
 	case isPrimary && r.phase == PhaseMigrating && time.Since(r.migratingSince) > migrationReportDelay:
 		problem.Kind, problem.Error = topology.ProblemMachineBlocked, "it is migrating to a new version: wait for that"
+	case isPrimary && r.hasStandingLocked(statedir.Pending):
+		if time.Since(r.leader.role.since) > migrationReportDelay {
+			problem.Kind, problem.Error = topology.ProblemMachineBlocked, "it "+awaitsComparison
+		}
 	case isPrimary && r.isBlockedLocked() && (r.instance == nil || r.feed.lag() > 3*accessTimeout):
 		problem.Kind, problem.Error = topology.ProblemMachineBlocked, "it "+slowRead
 	case isPrimary && r.log.isFullLocked():

@@ -13,6 +13,7 @@ import (
 	"github.com/skshohagmiah/clusterkit/replica/internal/format"
 	"github.com/skshohagmiah/clusterkit/replica/internal/kv"
 	"github.com/skshohagmiah/clusterkit/replica/internal/machine/progress"
+	"github.com/skshohagmiah/clusterkit/replica/internal/machine/statedir"
 	"github.com/skshohagmiah/clusterkit/replica/internal/protocol"
 )
 
@@ -142,7 +143,7 @@ func explainLaggard(tracker *progress.Tracker) string {
 func (l *leader) unavailableLocked(t *topology.Topology) protocol.Response {
 	r := l.replica
 	var problem string
-	switch f := r.faultLocked(); {
+	switch f := cmp.Or(r.faultLocked(), r.comparer.faultLocked()); {
 	case r.phase == PhaseCopying:
 		problem = "has no state that fits its log"
 	case f != nil:
@@ -153,6 +154,8 @@ func (l *leader) unavailableLocked(t *topology.Topology) protocol.Response {
 		return refusal(protocol.StatusOverloaded, "the %v %s", r, slowRead)
 	case r.phase != PhaseApplying:
 		return refusal(protocol.StatusOverloaded, "the %v is %s", r, r.phase)
+	case r.hasStandingLocked(statedir.Pending):
+		return refusal(protocol.StatusOverloaded, "the %v %s", r, awaitsComparison)
 	case r.awaitsUpgradeLocked(t):
 		return refusal(protocol.StatusOverloaded, "the %v is about to migrate", r)
 	case !r.hasCaughtUp:

@@ -1,11 +1,14 @@
 package machine
 
 import (
+	"cmp"
+	"errors"
 	"fmt"
 	"slices"
 	"time"
 
 	"github.com/skshohagmiah/clusterkit/internal/control/topology"
+	"github.com/skshohagmiah/clusterkit/replica/internal/machine/statedir"
 	"github.com/skshohagmiah/clusterkit/replica/internal/server"
 )
 
@@ -54,19 +57,21 @@ func (r *replica) readyObstacle(t *topology.Topology, p *topology.Partition, own
 	worksElsewhere := r.worksElsewhere(t)
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	hasFault := r.faultLocked() != nil
+	f := cmp.Or(r.faultLocked(), r.comparer.faultLocked())
+	hasFault := f != nil
 	isPreparing := r.phase == PhaseOpening || r.phase == PhaseMigrating ||
 		(r.phase == PhaseCopying && r.copier.failures.unoffered < conclusiveCopies)
 	canCatchUp := own.State == topology.ReplicaInSync && p.InSync() >= t.MinInSyncReplicas(p)
 	switch {
+	case hasFault && errors.Is(f.cause, errContradicted) && r.worksOnAnyOtherNode(t):
+		return `has a wrong checksum: see "clusterkit status", and roll back or fix the build`
 	case worksElsewhere && hasFault:
 		return `has stopped, and works on another node: see "clusterkit status", and roll back or fix the build`
 	case worksElsewhere && time.Since(r.bypassedAt) < probationTime:
 		return "has passed a failing command only through a copy: see the node's log, and roll back or fix the build"
-	case worksElsewhere && r.state.Checks.IsNew && r.state.Checks.Differs():
-		return `differs from the other replicas: see "clusterkit status", and roll back or fix the build`
-	case !hasFault && isPreparing, worksElsewhere && canCatchUp && health != server.MachinesSound,
-		worksElsewhere && r.phase == PhaseApplying && r.comparer.holdsBackLocked():
+	case !hasFault && r.hasStandingLocked(statedir.Pending) && r.phase != PhaseCopying:
+		return awaitsComparison
+	case !hasFault && isPreparing, worksElsewhere && canCatchUp && health != server.MachinesSound:
 		return "has not caught up with its log"
 	}
 	return ""
@@ -78,6 +83,14 @@ func (r *replica) worksElsewhere(t *topology.Topology) bool {
 		// The mark may be that of another machine.
 		return !peer.MachineStopped ||
 			!t.Node(peer.Node).HasMachineProblem(r.machine.record.Name, topology.ProblemMachineStopped)
+	})
+}
+
+// worksOnAnyOtherNode is worksElsewhere for all partitions, so that a rollout also halts with one replica of each.
+func (r *replica) worksOnAnyOtherNode(t *topology.Topology) bool {
+	return slices.ContainsFunc(t.Partitions, func(p *topology.Partition) bool {
+		return p.Primary != r.manager.host.ID() && t.Active(p.Primary) &&
+			!t.Node(p.Primary).HasMachineProblem(r.machine.record.Name, topology.ProblemMachineStopped)
 	})
 }
 

@@ -69,7 +69,7 @@ func (m *Manager) repairPartition(
 	nodes := append([]string{source}, targets...)
 	in := m.inspect(ctx, record, partition, nodes)
 	defer in.close()
-	differs := func(node string) bool { return in.answers[node].Differs }
+	differs := func(node string) bool { return in.answers[node].Checks.Differs() }
 	switch {
 	case in.err() != nil || (!isNamed && !slices.ContainsFunc(nodes, differs)):
 		return in.err()
@@ -84,6 +84,16 @@ func (m *Manager) repairPartition(
 	}
 	in.instruct(instruction{Kind: requestRepaired, Index: in.highestIndex()}, nodes...)
 	return in.err()
+}
+
+// becomeSource makes the state up to a command final. A target with another binary is then compared with it.
+func (in *inspected) becomeSource(ctx context.Context, index uint64) error {
+	if err := in.checkpointThrough(ctx, index); err != nil {
+		return err
+	}
+	return in.replica.comparer.recordChecks(func(checks *statedir.Checks) {
+		checks.Standing, checks.NeedsRepair, checks.ChecksumDiffers = statedir.Trusted, checks.Difference(), ""
+	})
 }
 
 // checkpointThrough waits for a regular checkpoint that has a command.
@@ -124,7 +134,7 @@ func (in *inspected) finishRepair(ctx context.Context, index uint64) error {
 	busy := in.replica.runErrand(ctx, func(a *applier) error {
 		if a.hasState() {
 			err = a.amendHeader(func(header *statedir.Header) {
-				header.Checks.ResultDiffers, header.Checks.ChecksumDiffers = "", ""
+				header.Checks.NeedsRepair = ""
 				header.Checks.RepairedAt, header.StopChecksum = index, 0
 			})
 		}

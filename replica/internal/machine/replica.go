@@ -1,6 +1,7 @@
 package machine
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"math"
@@ -80,6 +81,8 @@ type replica struct {
 	instance Instance
 	// state is the durable one. Its Partitions are 0 if the replica has none.
 	state statedir.State
+	// hasSavedChecksum means that the state has a checksum from its last stop, which this build can test.
+	hasSavedChecksum bool
 	// savedBytes is the size of that state, if it is a snapshot.
 	savedBytes int64
 	// workBytes is the size of the copy that the open function was given, or 0 if there is none.
@@ -115,6 +118,8 @@ type fault struct {
 	// index is the first command that the replica cannot apply. It is 0 unless an operator may skip that command.
 	index uint64
 	text  string
+	// cause may be nil.
+	cause error
 }
 
 // step is a call of the application. The monitor finds one that does not return.
@@ -308,7 +313,7 @@ func (r *replica) status() Status {
 		if start := r.temps.extractStart.Load(); start != nil {
 			s.CopyTime = time.Since(*start)
 		}
-	} else if f := r.faultLocked(); f != nil {
+	} else if f := cmp.Or(r.faultLocked(), r.comparer.faultLocked()); f != nil {
 		s.Phase, s.Problem, s.FailedCommand = PhaseStopped, f.text, f.index
 	}
 	return s

@@ -99,7 +99,7 @@ func (x *reportExchange) publish(ctx context.Context, byPrimary map[string]repor
 
 // hasSameStanding reports whether two reports differ only in the progress that every command makes.
 func hasSameStanding(a, b progress.Report) bool {
-	return a.Epoch == b.Epoch && a.Session == b.Session && a.Activity == b.Activity
+	return a.Epoch == b.Epoch && a.Session == b.Session && a.Activity == b.Activity && a.IsSuspect == b.IsSuspect
 }
 
 func (x *reportExchange) send(ctx context.Context, node string, sender *reportSender) {

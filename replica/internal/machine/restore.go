@@ -7,6 +7,7 @@ import (
 	"io"
 	"time"
 
+	"github.com/skshohagmiah/clusterkit/internal/control/topology"
 	"github.com/skshohagmiah/clusterkit/internal/util/wakeup"
 	"github.com/skshohagmiah/clusterkit/replica/internal/format"
 	"github.com/skshohagmiah/clusterkit/replica/internal/kv"
@@ -219,12 +220,37 @@ func (a *applier) createFirstState() error {
 	}
 }
 
+// prefersCopy reports whether a replica without a state should wait for a snapshot, although its log is complete. This
+// build may apply the old commands in another way. An in-sync replica does not wait, because calls may depend on it.
+// It lacks a state if its machine was just created or restored.
+func (r *replica) prefersCopy() bool {
+	t := r.manager.host.Topology()
+	return !r.isInSync(t) && r.savesElsewhere(t)
+}
+
+func (r *replica) isInSync(t *topology.Topology) bool {
+	own := r.partitionIn(t).Replica(r.manager.host.ID())
+	return own != nil && own.State == topology.ReplicaInSync
+}
+
+// firstChecks returns the checks of the state at which the log starts. It is pending if the replica comes late,
+// because another binary may have run the machine until now.
+func (a *applier) firstChecks() statedir.Checks {
+	hasCommands := func(log format.CommandLog, iterator kv.Iterator) (bool, error) {
+		return log.HasCommandAfter(iterator, 0)
+	}
+	if a.log.lacks(format.CommandLog.IsUsed) || (a.isInSync(a.manager.host.Topology()) && a.log.lacks(hasCommands)) {
+		return statedir.Checks{Build: a.manager.build}
+	}
+	return statedir.Checks{Build: a.manager.build, Standing: statedir.Pending}
+}
+
 func (a *applier) createEmptyState(partitions int) error {
 	temp, err := a.temps.create()
 	if err != nil {
 		return err
 	}
-	state := statedir.State{Partitions: partitions, Checks: a.comparer.firstChecks()}
+	state := statedir.State{Partitions: partitions, Checks: a.firstChecks()}
 	return a.commitState(temp, statedir.Header{State: state, Limit: 1})
 }
 
@@ -238,9 +264,9 @@ func (a *applier) extractBase() error {
 	} else if err != nil {
 		return fmt.Errorf("read the restored snapshot: %w", err)
 	}
-	checks := statedir.Checks{IsNew: true}
+	checks := a.firstChecks()
 	if header.Checks.Differs() {
-		checks.ChecksumDiffers = "it is from a backup of a replica that differed"
+		checks.NeedsRepair = "it is from a backup of a replica that differed"
 	}
 	header.Origin = header.Index           // Manager.Export has made it exact.
 	header.Skip, header.Checks = 0, checks // Their indexes belong to another log.

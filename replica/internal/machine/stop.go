@@ -2,9 +2,12 @@ package machine
 
 import (
 	"context"
+	"time"
 
+	"github.com/skshohagmiah/clusterkit/internal/control/topology"
 	"github.com/skshohagmiah/clusterkit/internal/util/guard"
 	"github.com/skshohagmiah/clusterkit/internal/util/wakeup"
+	"github.com/skshohagmiah/clusterkit/replica/internal/machine/statedir"
 )
 
 // The checkpoint of a graceful stop
@@ -14,6 +17,13 @@ import (
 // faulty. The manifest therefore keeps the checkpoint at 700, and the replica still reports 700 to its primary,
 // which keeps the log. Only the next regular checkpoint ends that. A snapshot that opens with another checksum than the
 // running machine has is not committed at all.
+
+// While other replicas keep running, the next build compares with them, and a saved checksum is only a spare. A stop
+// then computes those of states up to maxSpareChecksumBytes, as far as it can begin them within spareChecksumTime.
+const (
+	spareChecksumTime     = time.Second
+	maxSpareChecksumBytes = 64 << 20
+)
 
 // Stop lets each working replica apply the rest of its log, take a checkpoint, and end. It returns when all have done
 // so, or ctx is done. The node must no longer serve calls.
@@ -44,7 +54,7 @@ func (r *replica) isWorking() bool {
 // stop ends a replica that has applied its whole log. A machine that has failed never gets that far.
 func (a *applier) stop() {
 	defer a.cancel()
-	if !a.comparer.isSuspect() {
+	if !a.isSuspect() {
 		a.checkpoints.takeForStop()
 		a.recordStopChecksum()
 	}
@@ -82,4 +92,45 @@ func (c *checkpointer) isWantedForStop() bool {
 		return false
 	}
 	return a.machine.Syncs || a.last > manifest.Index
+}
+
+// liveChecksum returns the checksum of the open instance, or 0 if it has none. Commands would wait, so it is for stops.
+func (a *applier) liveChecksum() (sum uint64) {
+	if !a.machine.Checksums {
+		return 0
+	}
+	err := a.alongsideReads(func() error {
+		return guard.Isolate(func() (err error) {
+			sum, err = a.open.Checksum()
+			return err
+		})
+	})
+	if err != nil {
+		return 0 // The next comparison reports a Checksum that fails.
+	}
+	return sum
+}
+
+// recordStopChecksum adds the checksum to the checkpoint of a stopping replica, if that is current and lacks one.
+func (a *applier) recordStopChecksum() {
+	isCurrent := a.last != 0 && a.last == a.dir.Manifest().Index && !a.openedBehind
+	if !isCurrent || a.describe().HasSavedChecksum {
+		return
+	}
+	if t := a.manager.host.Topology(); t.CanSpare(a.partitionIn(t), a.manager.host.ID(), topology.AbsenceStop) {
+		ctx, cancel := context.WithTimeout(a.ctx, spareChecksumTime)
+		defer cancel()
+		if statedir.Size(a.dir.StatePath()) > maxSpareChecksumBytes || a.manager.inspecting.Acquire(ctx, 1) != nil {
+			return
+		}
+		defer a.manager.inspecting.Release(1)
+	} else if release, err := a.manager.saves.acquire(a.ctx); err == nil {
+		defer release()
+	} else {
+		return
+	}
+	sum := a.liveChecksum()
+	_ = a.amendHeader(func(header *statedir.Header) { // After a failure, the next build has less to compare with.
+		header.StopChecksum, header.ChecksumVersion = sum, a.machine.ChecksumVersion
+	})
 }

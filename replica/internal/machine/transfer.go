@@ -181,11 +181,11 @@ func (a *applier) install(fetched *fetchedSnapshot) error {
 	if err := a.keepIfLastCopy(fetched.header.Checks); err != nil {
 		return err
 	}
-	fetched.header.Checks.IsNew = !a.hasState() || a.dir.Manifest().Checks.IsNew
 	if err := a.commitState(fetched.path, fetched.header); err != nil {
 		return err
 	}
 	a.needsCopy, a.ahead.copiedIn = false, fetched.epoch
+	a.savedChecksumErr, a.hasPassedAlone = nil, false
 	a.copier.installed.Add(1)
 	a.update(func() { a.copier.failures, a.log.fits = copyFailures{}, false })
 	wakeup.Signal(a.manager.untidy)

@@ -124,6 +124,7 @@ func (a *applier) migrate(version int) error {
 
 	header := statedir.Header{State: a.dir.Manifest().State}
 	header.Upgrades, header.Limit = version-1, header.Index+1
+	header.Checks.DoubtedAt = header.Index // Migrate may not be deterministic.
 	if !a.machine.Syncs {
 		if header.Files, err = statedir.Scan(path); err != nil {
 			return err

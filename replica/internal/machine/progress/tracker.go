@@ -61,15 +61,12 @@ type Report struct {
 	Pace     [3]time.Duration `json:",omitzero"`
 	// Lag is how long the oldest unapplied command has been on the node.
 	Lag time.Duration
-	// IsNew means that the replica has never been in-sync, and AwaitsComparison that it has to be compared first.
-	// Differs means that a comparison has found a difference.
-	IsNew, AwaitsComparison, Differs bool `json:",omitempty"`
+	// IsSuspect means that the state waits for a comparison, or has failed one.
+	IsSuspect bool `json:",omitempty"`
 }
 
 // Tracker is the primary's view of the replicas of one machine in one partition, during one epoch.
 type Tracker struct {
-	// PrimaryLeaves means that the primary's node is stopping, draining, cordoned or full. The caller sets it.
-	PrimaryLeaves bool
 	// StopNeeds is why the partition cannot spare a node that is stopping or draining. The caller sets it.
 	StopNeeds topology.Need
 	// LastOutsideZone has the nodes for which topology.Topology.IsLastOutsideZone is true. The caller sets it.
@@ -221,32 +218,18 @@ func (t *Tracker) MayJoin(r *topology.Replica, isNeeded bool) bool {
 		return false
 	}
 	report := f.report
-	hasState := report.Activity != Missing && report.Session == r.Session && report.Synced >= t.floor
+	hasState := report.Activity != Missing && report.Session == r.Session && report.Synced >= t.floor &&
+		!report.IsSuspect
 	keepsUp := report.Activity == Applying && report.Applied >= t.recent && !t.isBehind(report)
 	if extraTime(report, t.own) > 0 {
 		isNeeded = isNeeded || t.StopNeeds == topology.NeedWrites
 		keepsUp = keepsUp || (report.Activity == Applying && slices.Contains(t.LastOutsideZone, r.Node))
-	}
-	if t.isSuspect(report) { // It may help the primary to commit, but must not succeed it.
-		keepsUp, isNeeded = false, isNeeded && !t.PrimaryLeaves
 	}
 	if !r.Damaged() && !(hasState && (keepsUp || isNeeded || report.Activity == Undeclared)) {
 		return false
 	}
 	f.joining = r.LogSession()
 	return true
-}
-
-// isSuspect reports whether a new replica could take the place of one with a better state.
-func (t *Tracker) isSuspect(report Report) bool {
-	isTrusted := func(r topology.Replica) bool {
-		if r.Node == t.partition.Primary {
-			return !t.own.Differs
-		}
-		return r.State == topology.ReplicaInSync && !t.followers[r.Node].report.Differs
-	}
-	return report.AwaitsComparison ||
-		(report.IsNew && report.Differs && slices.ContainsFunc(t.partition.Replicas, isTrusted))
 }
 
 // HasFollowerWithState reports whether another replica has a state that fits the log.

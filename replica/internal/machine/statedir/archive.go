@@ -82,6 +82,8 @@ type Header struct {
 	LogBytes int64     `json:"log_bytes,omitempty"`
 	// StopChecksum is the running machine's checksum at Index, from a graceful stop, or 0. An archive has none.
 	StopChecksum uint64 `json:"stop_checksum,omitempty"`
+	// ChecksumVersion is the application's version of the method that has computed StopChecksum.
+	ChecksumVersion int `json:"checksum_version,omitempty"`
 }
 
 // Bytes returns the size of all files.

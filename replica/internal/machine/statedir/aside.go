@@ -7,6 +7,7 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 
 	"github.com/skshohagmiah/clusterkit/internal/util/fsutil"
@@ -15,6 +16,8 @@ import (
 // asidePrefix starts the name of a directory that keeps a state for an operator. This package never deletes one.
 const asidePrefix = "set-aside-"
 
+const reasonName = "reason.txt"
+
 // SetAside makes sure that the current state is never deleted. Without a manifest, it does so for all states.
 //
 // Suppose that the replica in the directory 3 has state-81. SetAside creates set-aside-3-81 next to 3, with the reason
@@ -22,7 +25,7 @@ const asidePrefix = "set-aside-"
 // room, a repetition adds nothing, and no crash leaves the replica without a state.
 func (d *Dir) SetAside(reason string) error {
 	names, err := d.entries(statePrefix)
-	notes := map[string][]byte{"reason.txt": []byte(reason + "\n")}
+	notes := map[string][]byte{reasonName: []byte(reason + "\n")}
 	if d.manifest != nil {
 		names = []string{d.manifest.Dir}
 		notes[manifestName], _ = json.Marshal(d.manifest) // The type always has a JSON form.
@@ -58,6 +61,15 @@ func (d *Dir) SetCopyAside(temp string, manifest *Manifest, reason string) error
 func HasSetAside(parent string) bool {
 	states, _ := fs.Glob(os.DirFS(parent), asidePrefix+"*/"+statePrefix+"*") // The pattern is valid.
 	return len(states) > 0
+}
+
+// HasReason is HasSetAside for one reason. It includes the states that are still in use.
+func HasReason(parent, reason string) bool {
+	files, _ := fs.Glob(os.DirFS(parent), asidePrefix+"*/"+reasonName) // The pattern is valid.
+	return slices.ContainsFunc(files, func(file string) bool {
+		text, _ := fs.ReadFile(os.DirFS(parent), file) // An operator may be deleting it.
+		return string(text) == reason+"\n"
+	})
 }
 
 func (d *Dir) asidePath(state string) string {

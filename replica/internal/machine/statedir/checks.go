@@ -2,21 +2,72 @@ package statedir
 
 import "cmp"
 
-// Checks is what comparisons have shown about a state.
+// Standing says whether a state may serve under its present binary.
+type Standing string
+
+// The standings. A new binary makes a state Pending, and its first comparison leads to one of the others.
+const (
+	// Trusted is the usual case.
+	Trusted Standing = ""
+	// Pending waits for its first comparison, and serves nothing.
+	Pending Standing = "pending"
+	// Uncompared serves, because there was nothing to compare it with.
+	Uncompared Standing = "uncompared"
+	// Contradicted is known to be the wrong one of two states, and serves nothing.
+	Contradicted Standing = "contradicted"
+)
+
+// Serves reports whether a replica with this standing may answer calls, and has a vote in comparisons.
+func (s Standing) Serves() bool { return s == Trusted || s == Uncompared }
+
+// Checks is what comparisons have shown about a state. It travels with every copy of the state.
 type Checks struct {
-	// ResultDiffers and ChecksumDiffers describe a difference for an operator, or are empty.
-	ResultDiffers   string `json:"result_differs,omitempty"`
+	Standing Standing `json:"standing,omitempty"`
+	// Build identifies the last binary that has run the state, and PreviousBuild the one before. 0 is none.
+	Build         uint64 `json:"build,omitempty"`
+	PreviousBuild uint64 `json:"previous_build,omitempty"`
+	// Rollout orders the binaries of a partition, which their hashes cannot do. If three replicas have 4, 5 and 5,
+	// a rollout has yet to reach the first.
+	Rollout int `json:"rollout,omitempty"`
+	// IsRollback means that Build is the last binary but one, or follows a binary that could not serve.
+	IsRollback bool `json:"is_rollback,omitempty"`
+
+	// DoubtedAt is a command after which the states have to be compared, or 0.
+	DoubtedAt uint64 `json:"doubted_at,omitempty"`
+	// ChecksumDiffers describes the difference that the last comparison has found, or is empty. NeedsRepair describes
+	// one that no comparison can end.
 	ChecksumDiffers string `json:"checksum_differs,omitempty"`
+	NeedsRepair     string `json:"result_differs,omitempty"`
 	// RepairedAt is the last command that any replica had applied at the last repair. Results up to it may differ.
 	RepairedAt uint64 `json:"repaired_at,omitempty"`
-	// Build identifies the last binary under which the state was compared.
-	Build uint64 `json:"build,omitempty"`
-	// IsNew means that the replica has got its first state late, and has not been in-sync since.
-	IsNew bool `json:"is_new,omitempty"`
 }
 
-// Difference returns why the state needs a repair, or "".
-func (c Checks) Difference() string { return cmp.Or(c.ResultDiffers, c.ChecksumDiffers) }
+// Under returns the checks that the state has when a binary runs it.
+func (c Checks) Under(build uint64) Checks {
+	switch build {
+	case c.Build:
+		return c
+	case c.PreviousBuild:
+		c.Rollout, c.PreviousBuild, c.IsRollback = c.Rollout-1, 0, true
+	default:
+		c.Rollout, c.PreviousBuild, c.IsRollback = c.Rollout+1, c.Build, !c.Standing.Serves()
+	}
+	c.Build, c.Standing = build, Pending
+	return c
+}
+
+// IsOlderThan reports whether c's binary has reached the partition before that of other.
+func (c Checks) IsOlderThan(other Checks) bool {
+	return c.Build != other.Build && c.Rollout < other.Rollout
+}
+
+// SharesRollout reports whether neither binary is older. They may still differ, as on two kinds of processor.
+func (c Checks) SharesRollout(other Checks) bool {
+	return !c.IsOlderThan(other) && !other.IsOlderThan(c)
+}
+
+// Difference returns why health reports the state, or "".
+func (c Checks) Difference() string { return cmp.Or(c.ChecksumDiffers, c.NeedsRepair) }
 
 // Differs reports whether there is a Difference.
 func (c Checks) Differs() bool { return c.Difference() != "" }

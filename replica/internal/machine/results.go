@@ -1,11 +1,9 @@
 package machine
 
 import (
-	"cmp"
 	"encoding/binary"
 	"fmt"
 	"slices"
-	"sync/atomic"
 	"time"
 
 	"github.com/skshohagmiah/clusterkit/replica/internal/format"
@@ -15,14 +13,13 @@ import (
 	"github.com/skshohagmiah/clusterkit/replica/internal/wire"
 )
 
-// Differences
+// Results
 //
 // Suppose that node-2 has a new build, which doubles the deposit in command 900. Within a second, the primary logs a
-// hash of each recent result. Node-2 finds that its own hash for 900 is another, and records that in its manifest. A
-// replay compares too, so even a single replica notices if a new build changes what was acknowledged.
+// hash of each recent result, and node-2 finds that its own hash for 900 is another. That proves nothing yet, because a
+// build may only have added a text to its results. Node-2 therefore starts a comparison of the states (comparer.go).
 //
-// The record travels with every copy of the state, and health shows it until a repair (repair.go). The machine keeps
-// serving, because only an operator knows which state is right. checksum.go finds the differences that no result shows.
+// A machine without Checksum has nothing else to go by. Health reports its difference until a repair (repair.go).
 
 const (
 	// The primary logs its hashes every resultsInterval, or as soon as it has resultsPerElement of them.
@@ -32,32 +29,6 @@ const (
 	maxResultHashes = 1 << 16
 	resultHashBytes = 4
 )
-
-// comparer holds a replica's side of the comparisons with the others.
-type comparer struct {
-	replica *replica
-	// isCompared means that this process need not start a comparison; see compareNewBuild.
-	isCompared atomic.Bool
-
-	// replica.mu guards the rest.
-	hashes resultHashes
-	// build is Config.Build, or 0 until that is known. failures counts the failed comparisons of a new replica.
-	build    uint64
-	failures int
-	// heldLog, unless it is nil, is the command after which a comparison needs the log.
-	heldLog *uint64
-	// wantedCheckpoint is a command for whose checkpoint a repair waits, or 0.
-	wantedCheckpoint uint64
-	// pending counts the unfinished comparisons with the checksum of the last stop.
-	pending int
-}
-
-// isSuspect reports whether a save might replace a good state by a wrong one.
-func (c *comparer) isSuspect() bool {
-	c.replica.mu.Lock()
-	defer c.replica.mu.Unlock()
-	return c.pending > 0 || c.holdsBackLocked() || c.replica.state.Checks.Differs()
-}
 
 // resultHash stands for the result of the command with an index.
 type resultHash struct {
@@ -131,41 +102,18 @@ func (a *applier) compareResults(element *format.Command) error {
 	command := a.comparer.hashes.settle(d.Rest(), manifest.Checks.RepairedAt)
 	a.mu.Unlock()
 	// Results from before a skip may include the effect of the skipped command.
-	if command == 0 || element.Index < manifest.Skip || manifest.Checks.ResultDiffers != "" {
+	if command == 0 || element.Index < manifest.Skip {
 		return nil
+	}
+	if a.hasPassedAlone && !a.hasCaughtUp { // The saved checksum is from before this command.
+		return a.proceedUncompared()
 	}
 	return a.amendChecks(func(checks *statedir.Checks) {
-		checks.ResultDiffers = fmt.Sprintf("its result of command %d is not the one that %s had as the primary",
-			command, node)
-	})
-}
-
-// amendChecks durably changes what is known about the current state, if there is one.
-func (a *applier) amendChecks(change func(*statedir.Checks)) error {
-	if !a.hasState() {
-		return nil
-	}
-	before := a.dir.Manifest().Checks
-	checks := before
-	if change(&checks); checks == before {
-		return nil
-	}
-	if checks.Differs() && !before.Differs() {
-		a.manager.logger.Error("a state machine differs", a.logAttrs("error", checks.Difference())...)
-		if !a.machine.Syncs && a.dir.Manifest().Index != 0 {
-			if err := a.setAside("it is the last save before a difference: " + checks.Difference()); err != nil {
-				return err
-			}
+		if a.machine.Checksums {
+			checks.DoubtedAt = command
+		} else if !checks.Differs() {
+			checks.NeedsRepair = fmt.Sprintf("its result of command %d is not the one that %s had as the primary",
+				command, node)
 		}
-	}
-	return a.amendHeader(func(header *statedir.Header) { header.Checks = checks })
-}
-
-// recordChecks is amendChecks for any goroutine but the applier.
-func (c *comparer) recordChecks(change func(*statedir.Checks)) (err error) {
-	busy := c.replica.runErrand(c.replica.ctx, func(a *applier) error {
-		err = a.amendChecks(change)
-		return nil
 	})
-	return cmp.Or(busy, err)
 }

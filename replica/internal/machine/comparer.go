@@ -1,0 +1,177 @@
+package machine
+
+import (
+	"cmp"
+	"errors"
+	"slices"
+	"sync/atomic"
+	"time"
+
+	"github.com/skshohagmiah/clusterkit/internal/control/topology"
+	"github.com/skshohagmiah/clusterkit/internal/util/wakeup"
+	"github.com/skshohagmiah/clusterkit/replica/internal/machine/statedir"
+)
+
+// maxComparePause is the longest pause between two comparisons that a replica needs. The pause grows, because a build
+// whose results differ needs one again and again.
+const maxComparePause = 5 * time.Minute
+
+// comparer starts the comparisons that one replica needs.
+type comparer struct {
+	replica *replica
+	// referenceFailures counts the attempts in which no reference could compute a checksum for the pending state.
+	// After compareAttempts the replica does without one, because its build may be the fix.
+	referenceFailures atomic.Int32
+	// comparedWith has the nodes of the last complete comparison. Only run uses it.
+	comparedWith []string
+
+	// replica.mu guards the rest.
+	hashes resultHashes
+	// ownProblem is why the pending state has had no checksum although a reference had one, or "".
+	ownProblem string
+	// heldLog, unless it is nil, is the command after which a comparison needs the log.
+	heldLog *uint64
+	// wantedCheckpoint is a command for whose checkpoint a repair waits, or 0.
+	wantedCheckpoint uint64
+}
+
+// run returns when the replica has ended.
+func (c *comparer) run() {
+	r, m := c.replica, c.replica.manager
+	var attempts int
+	var pauseEnd time.Time
+	for r.machine.Checksums && wakeup.Sleep(r.ctx, monitorInterval) {
+		if c.dueNodes() == nil || time.Now().Before(pauseEnd) || m.comparing.Acquire(r.ctx, 1) != nil {
+			continue
+		}
+		if err := c.compare(); err != nil && r.ctx.Err() == nil {
+			m.logger.Warn("comparing a state machine failed, and the node tries again", r.logAttrs("error", err)...)
+		}
+		m.comparing.Release(1)
+		if attempts++; c.dueNodes() == nil && time.Since(pauseEnd) > maxComparePause {
+			attempts = 1
+		}
+		pauseEnd = time.Now().Add(wakeup.Backoff(attempts, comparePause, maxComparePause))
+	}
+}
+
+// dueNodes returns the nodes of the comparison that the replica needs now, including its own, or nil.
+func (c *comparer) dueNodes() []string {
+	r, t := c.replica, c.replica.manager.host.Topology()
+	r.mu.Lock()
+	checks, isApplying := r.state.Checks, r.phase == PhaseApplying && r.hasCaughtUp && r.faultLocked() == nil
+	r.mu.Unlock()
+	isDoubted := checks.DoubtedAt != 0 && checks.Standing.Serves()
+	isSettled := checks.Standing == statedir.Trusted && checks.ChecksumDiffers == "" && !isDoubted
+	if isSettled || !isApplying || r.partitionIn(t).Primary == "" {
+		return nil
+	}
+	nodes := append(comparableNodes(t, r.machine.record, r.partition), r.manager.host.ID())
+	nodes = slices.Compact(slices.Sorted(slices.Values(nodes)))
+	// A node that has come or gone may change the last verdict.
+	if checks.Standing == statedir.Pending || (len(nodes) > 1 && (isDoubted || !slices.Equal(nodes, c.comparedWith))) {
+		return nodes
+	}
+	return nil
+}
+
+// compare makes one attempt, if that is still due.
+func (c *comparer) compare() error {
+	r, self := c.replica, c.replica.manager.host.ID()
+	nodes, reference := c.dueNodes(), ""
+	if nodes != nil && r.durableState().Checks.Standing == statedir.Pending {
+		if reference = c.surveyPeers().reference; reference == "" { // openUnderThisBuild has to find another way.
+			return r.runErrand(r.ctx, func(*applier) error { return errReopen })
+		}
+		if !slices.Contains(nodes, reference) {
+			nodes = append(nodes, reference)
+		}
+	}
+	in := r.manager.inspect(r.ctx, r.machine.record, r.partition, nodes)
+	defer in.close()
+	if nodes == nil || c.dueNodes() == nil { // Another node has been faster.
+		return nil
+	}
+	if in.compare(); in.err() == nil {
+		c.comparedWith = nodes
+	}
+	own, other := in.answers[self], in.answers[reference]
+	switch {
+	case reference == "" || own.IsBusy || other.IsBusy:
+	case other.Problem != "":
+		c.referenceFailures.Add(1)
+	default:
+		r.update(func() { c.ownProblem = own.Problem })
+	}
+	return in.err()
+}
+
+// faultLocked returns why the comparisons make the replica count as stopped, or nil. It keeps applying its log all the
+// same, because an operator may choose its state.
+func (c *comparer) faultLocked() *fault {
+	switch r := c.replica; {
+	case r.hasStandingLocked(statedir.Contradicted):
+		return &fault{text: r.state.Checks.ChecksumDiffers, cause: errContradicted}
+	case r.hasStandingLocked(statedir.Pending) && c.ownProblem != "":
+		return &fault{text: "its new build cannot be compared: " + c.ownProblem}
+	}
+	return nil
+}
+
+// mustYield reports whether a pending replica needs the mark MachineStopped, because it cannot simply wait
+// outside the in-sync set. With the mark it stores writes, but gives up the primary role, and replaces no replica.
+func (c *comparer) mustYield(t *topology.Topology, p *topology.Partition, own *topology.Replica) bool {
+	r := c.replica
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	isNeeded := own.State != topology.ReplicaInSync && p.InSync() < t.MinInSyncReplicas(p)
+	return r.hasStandingLocked(statedir.Pending) && (isNeeded || (own.Node == p.Primary && r.phase == PhaseApplying))
+}
+
+// describe returns the fields of an Answer that need no snapshot.
+func (r *replica) describe() Answer {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	answer := Answer{
+		Index: r.applied, Checks: r.state.Checks, HasSavedChecksum: r.hasSavedChecksum,
+		HasStopped: r.faultLocked() != nil || r.phase == PhaseCopying, HasCopied: r.copier.installed.Load() > 0,
+	}
+	if r.machine.Checksums {
+		answer.ChecksumVersion = r.machine.ChecksumVersion
+	}
+	if r.fault != nil && errors.Is(r.fault.cause, errContradicted) && r.hasSavedChecksum && r.instance == nil {
+		answer.Checks.Standing, answer.Checks.ChecksumDiffers = statedir.Contradicted, r.fault.text
+	}
+	return answer
+}
+
+// amendChecks durably changes what is known about the current state, if there is one.
+func (a *applier) amendChecks(change func(*statedir.Checks)) error {
+	if !a.hasState() {
+		return nil
+	}
+	before := a.dir.Manifest().Checks
+	checks := a.underThisBuild(before)
+	if change(&checks); checks == before {
+		return nil
+	}
+	if checks.Differs() && !before.Differs() {
+		a.manager.logger.Error("a state machine differs", a.logAttrs("error", checks.Difference())...)
+		// A contradicted replica knows another that is right.
+		if !a.machine.Syncs && a.dir.Manifest().Index != 0 && checks.Standing.Serves() {
+			if err := a.setAside("it is the last save before a difference: " + checks.Difference()); err != nil {
+				return err
+			}
+		}
+	}
+	return a.amendHeader(func(header *statedir.Header) { header.Checks = checks })
+}
+
+// recordChecks is amendChecks for any goroutine but the applier.
+func (c *comparer) recordChecks(change func(*statedir.Checks)) (err error) {
+	busy := c.replica.runErrand(c.replica.ctx, func(a *applier) error {
+		err = a.amendChecks(change)
+		return nil
+	})
+	return cmp.Or(busy, err)
+}
