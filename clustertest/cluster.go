@@ -45,6 +45,9 @@ type Cluster[A any] struct {
 	started time.Time
 	// advanced is the sum of the arguments of AdvanceTime, in nanoseconds.
 	advanced atomic.Int64
+	// firstNodes is the argument of NewCluster, and starts counts the calls of nextBuild.
+	firstNodes int64
+	starts     atomic.Int64
 
 	mu sync.Mutex
 	// processes holds the latest process of each node that was ever started.
@@ -72,7 +75,8 @@ type Option func(i int, options *clusterkit.Options)
 // after a later join or failure on timing, as in production. Use GetPartition to find a key's nodes.
 //
 // The setup function runs on the calling goroutine before each start or restart of a node. It must not start
-// the node. It gets the node's directory from [DataDir].
+// the node. It gets the node's directory from [DataDir]. It may declare other code each time, so for a state machine
+// every later start counts as the deployment of a new binary.
 //
 // NewCluster calls t.Fatal if a node cannot start, and stops the cluster in t.Cleanup.
 func NewCluster[A any](
@@ -87,6 +91,7 @@ func NewCluster[A any](
 		networkHandle: network,
 		t:             t,
 		setup:         setup,
+		firstNodes:    int64(nodes),
 		options:       options,
 		network:       network,
 		dir:           tempDir(t),
@@ -310,9 +315,14 @@ func (c *Cluster[A]) newProcess(i int, seeds []int) (*process[A], error) {
 	c.register(node, nodeIP(i), network)
 	app := c.setup(node)
 	if tables := tablehost.Of(node).Service(); tables != nil {
-		tables.AdjustForTests(c.advancedTime)
+		tables.AdjustForTests(c.advancedTime, c.nextBuild())
 	}
 	return &process[A]{node: node, app: app, network: network, authToken: options.Security.AuthToken}, nil
+}
+
+// nextBuild identifies the binary of a starting node. The first nodes share one, and each later start has its own.
+func (c *Cluster[A]) nextBuild() uint64 {
+	return uint64(max(c.starts.Add(1), c.firstNodes)) //#nosec G115 -- it is positive
 }
 
 // close kills all nodes, which is faster than transferring their roles. It reports nodes that have failed.

@@ -14,6 +14,7 @@ import (
 	"github.com/skshohagmiah/clusterkit/internal/tablehost"
 	"github.com/skshohagmiah/clusterkit/internal/testutil/bubble"
 	"github.com/skshohagmiah/clusterkit/replica"
+	"github.com/skshohagmiah/clusterkit/replica/internal/service"
 	"github.com/skshohagmiah/clusterkit/replica/statemachine"
 )
 
@@ -39,6 +40,14 @@ func runCustom(
 
 func (k kind) with(options ...statemachine.Option) func(*clusterkit.ClusterKit, *faults) app {
 	return func(node *clusterkit.ClusterKit, f *faults) app { return k.declare(node, f, options...) }
+}
+
+// withOneBinary is with for nodes whose restarts do not count as deployments.
+func (k kind) withOneBinary(options ...statemachine.Option) func(*clusterkit.ClusterKit, *faults) app {
+	return func(node *clusterkit.ClusterKit, f *faults) app {
+		must(service.Attach(tablehost.Of(node))).SetBuild(1)
+		return k.declare(node, f, options...)
+	}
 }
 
 func (f *faults) onSave(hook func(node string) error) {
@@ -187,6 +196,7 @@ func TestSlowOpen_DoesNotStopTheTablesOfItsPartition(t *testing.T) {
 		if err := table.Load().Set(ctx, "alice", "Alice"); err != nil {
 			t.Error(err)
 		}
+		c.openTime.Store(0) // The comparisons open snapshots.
 		c.awaitAllApplying()
 		c.check()
 	})

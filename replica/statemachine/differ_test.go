@@ -3,6 +3,7 @@ package statemachine_test
 import (
 	"context"
 	"errors"
+	"fmt"
 	"os"
 	"slices"
 	"strings"
@@ -45,23 +46,25 @@ func (c *cluster) awaitOwnDifference(node int, text string) {
 	})
 }
 
-func TestDiffer_OneResultStaysInHealthUntilARepairUnderLoad(t *testing.T) {
-	runEachKind(t, 3, 3, func(t *testing.T, c *cluster) {
+func TestDiffer_AnOutvotedReplicaStaysStoppedUntilARepairUnderLoad(t *testing.T) {
+	runCustom(t, 3, 3, inMemory.withOneBinary(smallLog), func(t *testing.T, c *cluster) {
 		owner := c.ownerOf("alice")
 		victim := (owner + 1) % 3
 		c.doubleOn(victim)
 		c.add(0, "alice", 7)
-		problem := c.awaitProblems(topology.ProblemMachineDiffers, 1)[0]
-		c.wantText("the problem", problem.Message+problem.Advice, nodeID(victim), "machine repair counters --from")
+		c.awaitReported(topology.ProblemMachineStopped, victim)
+		c.wantText("the health", fmt.Sprint(c.Node(0).Health().Problems), "machine repair counters --from")
 
-		c.doubleOn()
 		c.succeed(c.Stop(victim))
 		c.Restart(victim)
-		c.awaitOwnDifference(victim, "its result of command")
+		c.awaitOwnDifference(victim, "its checksum")
 		if c.status(victim, 0).Synced != 0 {
 			t.Error("the stop has saved a state that differs")
 		}
-		c.awaitAllApplying()
+		if c.readiness(victim) == nil || c.isInSync(victim, "alice") {
+			t.Error("the replica is back")
+		}
+		c.doubleOn()
 		wantRefusal(t, c.repairFrom(9), clusterkit.ErrConflict, "no such replica")
 		stop := c.startLoad(0)
 		c.succeed(c.repairFrom((owner + 2) % 3))
@@ -76,7 +79,7 @@ func TestRepair_ReplacesThePrimaryAndLeavesNothingToReplay(t *testing.T) {
 		source := 1 - owner
 		c.doubleOn(source)
 		c.add(0, "alice", 7)
-		c.awaitProblems(topology.ProblemMachineDiffers, 1)
+		c.awaitProblems(topology.ProblemMachineDiffers, 2)
 		c.doubleOn()
 
 		c.add(0, "alice", 1) // Its hash reaches the log around the repair.
@@ -122,43 +125,6 @@ func forgetfulBuild(forgets *bool) func(*clusterkit.ClusterKit, *faults) app {
 		})
 		return app{Proposer: &set.Proposer, read: set.Read}
 	}
-}
-
-func TestDiffer_AnotherBuildComparesChecksums(t *testing.T) {
-	forgets := false
-	runCustom(t, 3, 3, forgetfulBuild(&forgets), func(t *testing.T, c *cluster) {
-		c.add(0, "alice", 1)
-		forgets = true
-		c.Kill(1)
-		c.Restart(1)
-		if problem := c.awaitProblems(topology.ProblemMachineDiffers, 1)[0]; problem.Subject.Node != nodeID(1) {
-			t.Errorf("got %+v, want node-1", problem)
-		}
-	})
-}
-
-func TestDiffer_ARollbackRecoversAFieldThatAllNodesHaveDropped(t *testing.T) {
-	forgets := false
-	runCustom(t, 2, 2, forgetfulBuild(&forgets), func(t *testing.T, c *cluster) {
-		c.add(0, "alice", 1)
-		c.check()
-		c.stopAndStart(func() { forgets = true })
-		c.awaitProblems(topology.ProblemMachineDiffers, 2)
-		c.add(0, "bob", 1)
-		c.stopAndStart(func() { forgets = false })
-		c.add(0, "bob", 1)
-		c.await("both are in sync", func() bool { return c.isInSync(0, "bob") && c.isInSync(1, "bob") })
-		if findings := c.verifyFindings(); len(findings) > 0 {
-			t.Errorf("got %+v", findings)
-		}
-		c.check()
-		c.succeed(c.App(c.ownerOf("alice")).read(t.Context(), "alice", func(m *counters) error {
-			if m.Histories["alice"] == 0 {
-				return errors.New("the field is gone")
-			}
-			return nil
-		}))
-	})
 }
 
 // withChecksumHook declares a machine in memory whose Checksum first calls hook.
@@ -280,7 +246,7 @@ func TestDiffer_NoAutomaticCopyDeletesTheOtherState(t *testing.T) {
 		p, owner := c.partitionOf("alice"), c.ownerOf("alice")
 		c.doubleOn(1 - owner)
 		c.add(0, "alice", 7)
-		c.awaitProblems(topology.ProblemMachineDiffers, 1)
+		c.awaitProblems(topology.ProblemMachineDiffers, 2)
 
 		var failures atomic.Int64
 		failOnOwner := func(node string) error {

@@ -68,18 +68,6 @@ func TestMove_EndsAlthoughChecksumFails(t *testing.T) {
 	})
 }
 
-func TestRestart_RejoinsWithoutAComparison(t *testing.T) {
-	forgets := false
-	runCustom(t, 3, 3, forgetfulBuild(&forgets), func(t *testing.T, c *cluster) {
-		c.add(0, "alice", 1)
-		c.succeed(c.Stop(1))
-		c.add(0, "alice", 1)
-		forgets = true
-		c.Restart(1)
-		c.await("the replica is back", func() bool { return c.isInSync(1, "alice") })
-	})
-}
-
 func TestNewReplica_DoesNotReplayUnderNewRules(t *testing.T) {
 	runEachKind(t, 1, 2, func(t *testing.T, c *cluster) {
 		c.add(0, "alice", 7)

@@ -70,7 +70,7 @@ func TestSkip_OfAcknowledgedCommandsNeedsConsentAndKeepsAllOthers(t *testing.T) 
 	t.Parallel()
 	for nodes, k := range map[int]kind{1: onDisk, 2: inMemory, 3: onDisk, 5: inMemory} {
 		t.Run(fmt.Sprint(nodes, " nodes"), func(t *testing.T) {
-			runCustom(t, nodes, min(nodes, 3), k.with(), func(t *testing.T, c *cluster) {
+			runCustom(t, nodes, min(nodes, 3), k.withOneBinary(), func(t *testing.T, c *cluster) {
 				for _, amount := range []int64{1, 100, 100, 2} {
 					c.add(0, "alice", amount)
 				}
@@ -107,9 +107,9 @@ func TestSkip_SetsAsideAReplicaThatReturnsWithTheCommand(t *testing.T) {
 		t.Run(string(k), func(t *testing.T) {
 			declare := func(node *clusterkit.ClusterKit, f *faults) app {
 				if node.GetMyNodeID() == nodeID(2) {
-					return k.declare(node, f, smallLog)
+					return k.withOneBinary(smallLog)(node, f)
 				}
-				return k.declare(node, f)
+				return k.withOneBinary()(node, f)
 			}
 			runCustom(t, 3, 3, declare, func(t *testing.T, c *cluster) {
 				c.add(0, "alice", 100)

@@ -520,7 +520,7 @@ func (a *applier) finishBatch(commands []format.Command, took time.Duration) {
 	a.step = step{}
 	for i := range commands {
 		a.results.add(commands[i].Index, a.batchResults[i], now)
-		a.comparer.hashes.add(commands[i].Index, a.batchResults[i].Hash)
+		a.comparer.hashes.Add(commands[i].Index, a.batchResults[i].Hash)
 		a.log.volume.Add(commands[i].Index, commands[i].Size(), a.machine.checkpointBytes()/4)
 		bytes += commands[i].Size()
 	}

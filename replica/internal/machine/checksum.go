@@ -12,6 +12,7 @@ import (
 	"github.com/skshohagmiah/clusterkit/replica/internal/format"
 	"github.com/skshohagmiah/clusterkit/replica/internal/kv"
 	"github.com/skshohagmiah/clusterkit/replica/internal/machine/statedir"
+	"github.com/skshohagmiah/clusterkit/replica/internal/machine/verdict"
 )
 
 // Checksums
@@ -139,9 +140,9 @@ func (in *inspected) advanceCopy(through uint64) error {
 	return nil
 }
 
-// acceptVerdict records the step's Verdict. With a Source, that node's snapshot replaces the state.
-func (in *inspected) acceptVerdict(ctx context.Context, step instruction) error {
-	r, v := in.replica, step.Verdict
+// acceptVerdict records a verdict, and replaces the state if it says so.
+func (in *inspected) acceptVerdict(ctx context.Context, v verdict.Verdict) error {
+	r := in.replica
 	in.dropCopy()
 	if in.answer.Partitions == 0 {
 		return errors.New("it has no snapshot") // The retries of the saver report and replace the state.
@@ -150,15 +151,15 @@ func (in *inspected) acceptVerdict(ctx context.Context, step instruction) error 
 		if r.copier.installed.Load() != in.copiesBefore {
 			return
 		}
-		if checks.ChecksumDiffers = v.Difference; step.Source == "" { // Otherwise it tries again if the copy fails.
+		if checks.ChecksumDiffers = v.Difference; !v.NeedsCopy { // Otherwise it tries again if the copy fails.
 			checks.Standing, checks.Rollout = v.Standing, v.Rollout
 		}
 		if checks.DoubtedAt <= in.answer.Index && r.durableState().Version() == in.answer.Version {
 			checks.DoubtedAt = 0
 		}
 	})
-	if err != nil || step.Source == "" || r.copier.installed.Load() != in.copiesBefore {
+	if err != nil || !v.NeedsCopy || r.copier.installed.Load() != in.copiesBefore {
 		return err
 	}
-	return r.copier.replace(ctx, step.Source, nil)
+	return r.copier.replace(ctx, v.Right, nil)
 }

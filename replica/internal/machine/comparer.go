@@ -10,6 +10,7 @@ import (
 	"github.com/skshohagmiah/clusterkit/internal/control/topology"
 	"github.com/skshohagmiah/clusterkit/internal/util/wakeup"
 	"github.com/skshohagmiah/clusterkit/replica/internal/machine/statedir"
+	"github.com/skshohagmiah/clusterkit/replica/internal/machine/verdict"
 )
 
 // maxComparePause is the longest pause between two comparisons that a replica needs. The pause grows, because a build
@@ -22,11 +23,13 @@ type comparer struct {
 	// referenceFailures counts the attempts in which no reference could compute a checksum for the pending state.
 	// After compareAttempts the replica does without one, because its build may be the fix.
 	referenceFailures atomic.Int32
+	// isRepairSource keeps a mark MachineStopped, so that no move deletes the states that a repair sets aside.
+	isRepairSource atomic.Bool
 	// comparedWith has the nodes of the last complete comparison. Only run uses it.
 	comparedWith []string
 
 	// replica.mu guards the rest.
-	hashes resultHashes
+	hashes verdict.Results
 	// ownProblem is why the pending state has had no checksum although a reference had one, or "".
 	ownProblem string
 	// heldLog, unless it is nil, is the command after which a comparison needs the log.
@@ -80,12 +83,13 @@ func (c *comparer) compare() error {
 	r, self := c.replica, c.replica.manager.host.ID()
 	nodes, reference := c.dueNodes(), ""
 	if nodes != nil && r.durableState().Checks.Standing == statedir.Pending {
-		if reference = c.surveyPeers().reference; reference == "" { // openUnderThisBuild has to find another way.
+		if reference = c.surveyPeers().Reference; reference == "" { // openUnderThisBuild has to find another way.
 			return r.runErrand(r.ctx, func(*applier) error { return errReopen })
 		}
-		if !slices.Contains(nodes, reference) {
-			nodes = append(nodes, reference)
-		}
+		t := r.manager.host.Topology()
+		nodes = append(slices.DeleteFunc(nodes, func(node string) bool { // A rollout does not wait for a slow node.
+			return node == reference || (node != self && (!t.Active(node) || t.Node(node).IsUnfit()))
+		}), reference)
 	}
 	in := r.manager.inspect(r.ctx, r.machine.record, r.partition, nodes)
 	defer in.close()
@@ -93,7 +97,7 @@ func (c *comparer) compare() error {
 		return nil
 	}
 	if in.compare(); in.err() == nil {
-		c.comparedWith = nodes
+		c.comparedWith = slices.Sorted(slices.Values(nodes))
 	}
 	own, other := in.answers[self], in.answers[reference]
 	switch {
@@ -129,11 +133,11 @@ func (c *comparer) mustYield(t *topology.Topology, p *topology.Partition, own *t
 }
 
 // describe returns the fields of an Answer that need no snapshot.
-func (r *replica) describe() Answer {
+func (r *replica) describe() verdict.Answer {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	answer := Answer{
-		Index: r.applied, Checks: r.state.Checks, HasSavedChecksum: r.hasSavedChecksum,
+	answer := verdict.Answer{
+		Node: r.manager.host.ID(), Index: r.applied, Checks: r.state.Checks, HasSavedChecksum: r.hasSavedChecksum,
 		HasStopped: r.faultLocked() != nil || r.phase == PhaseCopying, HasCopied: r.copier.installed.Load() > 0,
 	}
 	if r.machine.Checksums {

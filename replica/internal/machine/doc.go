@@ -23,7 +23,7 @@
 //
 //  1. A faulty build or a recommended command destroys nothing. What a build reports never lowers a record (open.go).
 //     A state goes only for one that has opened (temps.go), and a last copy is set aside (aside.go).
-//  2. A change of behavior has a place in the log (version.go). Replicas notice one that has none (differ.go).
+//  2. A change of behavior has a place in the log (version.go). One without it halts the rollout (new_build.go).
 //  3. A machine's fault is not disk damage. Health names the machine and the cause (problems.go), and a rollout stops
 //     only if the machine works elsewhere (ready.go).
 //  4. A large state blocks nothing. A copy checks for room first (room.go), and a checksum runs in one (checksum.go).
@@ -43,10 +43,10 @@
 // the next one starts with waiting again. After a fault, it starts after a pause. If the program lacks the machine, the
 // phase after waiting is undeclared.
 //
-// A replica that has stopped, hangs, or lacks a state although it is in-sync gets the mark MachineStopped. As after a
-// bad block, the cluster then moves the primary role, removes the replica from the in-sync set where writes can spare
-// it, and keeps the last intact copy. If no replica is intact, an operator can skip the command at which they have
-// stopped.
+// A replica that has stopped, hangs, is contradicted (package verdict), or lacks a state although it is in-sync gets
+// the mark MachineStopped. As after a bad block, the cluster then moves the primary role, removes the replica from the
+// in-sync set where writes can spare it, and keeps the last intact copy. If no replica is intact, an operator can skip
+// the command at which they have stopped.
 //
 // # Where to read on
 //
@@ -54,12 +54,12 @@
 // temporary copy. They share the type replica with it, which has one part for each topic, such as copier and leader.
 //
 //	the node      manager.go   monitor.go     janitor.go    peer.go       reports.go
-//	a replica     replica.go   applier.go     log.go        feed.go       primary.go    new_replica.go
+//	a replica     replica.go   applier.go     log.go        feed.go       primary.go
 //	calls         proposal.go  read.go        query.go
 //	its state     restore.go   open.go        split.go      version.go    aside.go
 //	saving        stop.go      checkpoint.go  saver.go      temps.go      room.go
 //	snapshots     transfer.go  export.go      backup.go     trial.go
-//	differences   differ.go    inspection.go  checksum.go   compare.go    new_build.go
+//	differences   new_build.go results.go     comparer.go   compare.go    checksum.go   inspection.go
 //	operators     operate.go   skip.go        repair.go     problems.go   ready.go
 //
 // # Locks

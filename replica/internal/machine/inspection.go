@@ -13,7 +13,6 @@ import (
 	"github.com/skshohagmiah/clusterkit/internal/control/topology"
 	"github.com/skshohagmiah/clusterkit/internal/transport/jsonstream"
 	"github.com/skshohagmiah/clusterkit/internal/util/guard"
-	"github.com/skshohagmiah/clusterkit/replica/internal/machine/statedir"
 	"github.com/skshohagmiah/clusterkit/replica/internal/machine/verdict"
 )
 
@@ -25,33 +24,7 @@ import (
 type inspection struct {
 	streams map[string]*jsonstream.Stream
 	// answers has the last answer of each node.
-	answers map[string]Answer
-}
-
-// Answer is a replica's response to each step of an inspection.
-type Answer struct {
-	// Index is the last command of the state that the step has used. Partitions and Version describe that state too.
-	Index               uint64
-	Partitions, Version int
-	Sum                 uint64
-	// ChecksumVersion is that of the build, or 0 if it has no Checksum method or has not answered.
-	ChecksumVersion int             `json:",omitempty"`
-	Checks          statedir.Checks `json:",omitzero"`
-	// HasStopped means that the replica does not apply its log, and HasCopied that this process has installed a
-	// snapshot. HasSavedChecksum is replica.hasSavedChecksum.
-	HasStopped, HasCopied, HasSavedChecksum bool `json:",omitempty"`
-	// Problem is why the step has failed. It may lie in the state, in the free space, or only in the moment.
-	Problem                         string `json:",omitempty"`
-	IsUnreadable, LacksRoom, IsBusy bool   `json:",omitempty"`
-	// IsReplaced means that the snapshot of another replica has replaced an unreadable state.
-	IsReplaced bool `json:",omitempty"`
-}
-
-func (a Answer) isUnsupported() bool { return a.Problem == errors.ErrUnsupported.Error() }
-
-// of returns the answer as that of a node.
-func (a Answer) of(node string) verdict.Replica {
-	return verdict.Replica{Node: node, Checks: a.Checks, ChecksumVersion: a.ChecksumVersion, Sum: a.Sum}
+	answers map[string]verdict.Answer
 }
 
 // instruction is one step of an inspection. The methods of inspected describe the fields.
@@ -64,10 +37,10 @@ type instruction struct {
 
 // inspect waits until it has reserved the replicas on some nodes. The caller must close the result.
 func (m *Manager) inspect(ctx context.Context, record *topology.Table, partition int, nodes []string) *inspection {
-	in := &inspection{streams: make(map[string]*jsonstream.Stream), answers: make(map[string]Answer)}
+	in := &inspection{streams: make(map[string]*jsonstream.Stream), answers: make(map[string]verdict.Answer)}
 	request := newRequest(requestInspection, record, partition, 0)
 	for _, node := range slices.Sorted(slices.Values(nodes)) {
-		var answer Answer
+		var answer verdict.Answer
 		stream, err := m.request(ctx, node, request)
 		if err == nil {
 			in.streams[node] = stream
@@ -103,7 +76,7 @@ func (in *inspection) highestIndex() (index uint64) {
 
 // instruct runs a step on some reserved nodes at the same time, and stores their answers.
 func (in *inspection) instruct(step instruction, nodes ...string) {
-	answers := make([]Answer, len(nodes))
+	answers := make([]verdict.Answer, len(nodes))
 	var running sync.WaitGroup
 	for i, node := range nodes {
 		running.Go(func() {
@@ -131,7 +104,7 @@ func (in *inspection) err() (err error) {
 // inspected is the side of an inspection that one replica runs.
 type inspected struct {
 	replica *replica
-	answer  Answer
+	answer  verdict.Answer
 	// export and copy are a snapshot and the machine that runs in it. They may be nil.
 	export *Export
 	copy   Instance
@@ -142,7 +115,7 @@ type inspected struct {
 // serveInspection serves a requestInspection. r may be nil.
 func (m *Manager) serveInspection(ctx context.Context, stream *jsonstream.Stream, r *replica) {
 	if r == nil {
-		_ = stream.Send(Answer{Problem: errNoReplica.Error()}) // The other node reports its own error.
+		_ = stream.Send(verdict.Answer{Problem: errNoReplica.Error()}) // The other node reports its own error.
 		return
 	}
 	if m.inspecting.Acquire(ctx, 1) != nil {
@@ -166,6 +139,7 @@ func (in *inspected) serve(ctx context.Context, stream *jsonstream.Stream, giveU
 	limit := 2 * r.machine.slowStepTimeout()
 	defer func() {
 		defer time.AfterFunc(limit, giveUp).Stop()
+		r.comparer.isRepairSource.Store(false)
 		in.dropCopy()
 	}()
 	in.answer = r.describe()
@@ -175,7 +149,7 @@ func (in *inspected) serve(ctx context.Context, stream *jsonstream.Stream, giveU
 			return
 		}
 		overdue := time.AfterFunc(limit, giveUp)
-		if step.Source != "" {
+		if step.Source != "" || step.Verdict.NeedsCopy {
 			overdue.Stop() // A copy takes as long as the network needs.
 		}
 		err := guard.Isolate(func() error { return in.follow(ctx, step) })
@@ -194,7 +168,7 @@ func (in *inspected) follow(ctx context.Context, step instruction) error {
 	case requestChecksum:
 		return in.computeChecksum(ctx, step.Index)
 	case requestVerdict:
-		return in.acceptVerdict(ctx, step)
+		return in.acceptVerdict(ctx, step.Verdict)
 	case requestCheckpoint:
 		return in.becomeSource(ctx, step.Index)
 	case requestReplacement:

@@ -47,8 +47,8 @@ type Config struct {
 	Router  *router.Router
 	// Declared has the program's machines by name. The manager keeps the map.
 	Declared map[string]*Declaration
-	// Build identifies the binary. It may read the disk.
-	Build func() uint64
+	// Build identifies the binary.
+	Build uint64
 }
 
 // Manager runs all state machines of the catalog on one node, including those that the program does not declare.
@@ -58,8 +58,6 @@ type Manager struct {
 	host    tablehost.Host
 	logger  *slog.Logger
 	started time.Time
-	// build is Config.Build, or 0 if the program declares no machine.
-	build uint64
 	// server is set before Run, and so before the first replica exists.
 	server *server.Server
 
@@ -102,9 +100,6 @@ func NewManager(config Config) (*Manager, error) {
 		changed: make(chan struct{}, 1), untidy: make(chan struct{}, 1),
 		saves: make(slots, concurrentSaves), sends: make(slots, concurrentSends),
 		inspecting: semaphore.NewWeighted(1), comparing: semaphore.NewWeighted(1), keeping: semaphore.NewWeighted(1),
-	}
-	if len(config.Declared) > 0 {
-		m.build = config.Build()
 	}
 	m.registry.Store(&registry{})
 	m.reports = newReportExchange(m)

@@ -4,15 +4,12 @@ import (
 	"cmp"
 	"context"
 	"errors"
-	"io"
-	"math/rand/v2"
-	"os"
+	"slices"
 	"time"
-
-	"github.com/cespare/xxhash/v2"
 
 	"github.com/skshohagmiah/clusterkit/replica/internal/format"
 	"github.com/skshohagmiah/clusterkit/replica/internal/machine/statedir"
+	"github.com/skshohagmiah/clusterkit/replica/internal/machine/verdict"
 )
 
 // New builds
@@ -39,29 +36,12 @@ const (
 var errContradicted = errors.New("its checksum is not the one that the previous build has saved: " +
 	"roll back, or raise WithChecksumVersion if the change is intended")
 
-// UnknownBuild returns an identity that no other process has.
-func UnknownBuild() uint64 { return rand.Uint64() } //#nosec G404 -- it is no secret
-
-// ExecutableBuild returns a hash of the program's file, or UnknownBuild if it cannot read that.
-func ExecutableBuild() uint64 {
-	path, _ := os.Executable() // Without a path, Open fails.
-	file, err := os.Open(path) //#nosec G304 -- it is this program
-	if err != nil {
-		return UnknownBuild()
-	}
-	digest := xxhash.New()
-	if _, err = io.Copy(digest, file); errors.Join(err, file.Close()) != nil {
-		return UnknownBuild()
-	}
-	return digest.Sum64()
-}
-
 // underThisBuild returns what the stored checks of a state mean in this process.
 func (r *replica) underThisBuild(checks statedir.Checks) statedir.Checks {
 	if !r.machine.isDeclared() {
 		return checks
 	}
-	if checks = checks.Under(r.manager.build); !r.machine.Checksums {
+	if checks = checks.Under(r.manager.config.Build); !r.machine.Checksums {
 		checks.Standing = statedir.Trusted
 	}
 	return checks
@@ -78,7 +58,7 @@ func (a *applier) openUnderThisBuild() error {
 	if err := a.amendChecks(func(*statedir.Checks) {}); err != nil {
 		return err
 	}
-	if a.dir.Manifest().Checks.Standing != statedir.Pending || a.comparer.surveyPeers().reference != "" {
+	if a.dir.Manifest().Checks.Standing != statedir.Pending || a.comparer.surveyPeers().Reference != "" {
 		return a.openInstance()
 	}
 	isSound, err := a.testSavedChecksum()
@@ -97,51 +77,40 @@ func (a *applier) openUnderThisBuild() error {
 	// If all nodes restart together, another one may have saved a checksum.
 	for started := time.Now(); err == nil; err = a.wait(time.After(monitorInterval)) {
 		switch peers := a.comparer.surveyPeers(); {
-		case peers.reference != "":
+		case peers.Reference != "":
 			return a.openInstance()
-		case peers.hasBuildFailed:
+		case peers.HasBuildFailed:
 			return errContradicted
-		case time.Since(started) >= peers.patience:
+		case peers.LacksAnswer && time.Since(started) < answerTimeout:
+		case peers.AwaitsTest && time.Since(started) < a.machine.slowStepTimeout():
+		default:
 			return a.openUncompared()
 		}
 	}
 	return err
 }
 
-// peerSurvey is what the other replicas can do for a pending one.
-type peerSurvey struct {
-	// reference is a node that can vouch for it, or "". Without one, patience is how long one may take to appear.
-	reference string
-	patience  time.Duration
-	// hasBuildFailed means that the same build is contradicted on another node.
-	hasBuildFailed bool
-}
-
-func (c *comparer) surveyPeers() (peers peerSurvey) {
+// surveyPeers asks the other running replicas what they can do for this pending one.
+func (c *comparer) surveyPeers() (survey verdict.Survey) {
 	r, m := c.replica, c.replica.manager
-	t, own := m.host.Topology(), r.describe().of(m.host.ID())
+	t, own := m.host.Topology(), r.describe()
 	if r.partition >= len(t.Partitions) {
-		return peerSurvey{patience: answerTimeout}
+		return verdict.Survey{LacksAnswer: true}
 	}
-	for _, node := range sources(t, r.partition, own.Node) {
-		var peer Answer
+	nodes, request := sources(t, r.partition, own.Node), newRequest(requestStanding, r.machine.record, r.partition, 0)
+	if i := slices.Index(nodes, t.Partitions[r.partition].Primary); i > 0 { // It is the one that is never behind.
+		nodes[0], nodes[i] = nodes[i], nodes[0]
+	}
+	for i := 0; i < len(nodes) && survey.Reference == "" && c.referenceFailures.Load() < compareAttempts; i++ {
+		var peer verdict.Answer
 		ctx, cancel := context.WithTimeout(r.ctx, askTimeout)
-		err := m.ask(ctx, node, newRequest(requestStanding, r.machine.record, r.partition, 0), &peer)
-		cancel()
-		switch {
-		case err != nil:
-			peers.patience = max(peers.patience, answerTimeout)
-		case peer.ChecksumVersion != own.ChecksumVersion:
-		case peer.Checks.Standing == statedir.Contradicted:
-			peers.hasBuildFailed = peers.hasBuildFailed || peer.Checks.SharesRollout(own.Checks)
-		case peer.HasStopped:
-		case peer.of(node).CanVouchFor(own) && c.referenceFailures.Load() < compareAttempts:
-			return peerSurvey{reference: node}
-		case peer.Checks.Standing == statedir.Pending && peer.HasSavedChecksum:
-			peers.patience = r.machine.slowStepTimeout()
+		if err := m.ask(ctx, nodes[i], request, &peer); err != nil {
+			peer.Problem = err.Error()
 		}
+		cancel()
+		survey.Add(own, peer)
 	}
-	return peers
+	return survey
 }
 
 // testSavedChecksum reports whether this build reads the closed state as the previous one has left it. It returns

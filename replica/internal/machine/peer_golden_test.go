@@ -7,6 +7,7 @@ import (
 
 	"github.com/skshohagmiah/clusterkit/internal/testutil/golden"
 	"github.com/skshohagmiah/clusterkit/replica/internal/machine/progress"
+	"github.com/skshohagmiah/clusterkit/replica/internal/machine/verdict"
 )
 
 func TestMessages_MatchTheGoldenFiles(t *testing.T) {
@@ -19,8 +20,8 @@ func TestMessages_MatchTheGoldenFiles(t *testing.T) {
 	for _, message := range []any{
 		peerRequest{Kind: requestSnapshot, Storage: "ledger", Created: 7, Partition: 3, Index: index},
 		peerResponse{Error: "it has no replica"},
-		Answer{Index: index, Sum: 9, IsUnsupported: true, Problem: "why"},
-		instruction{Kind: requestVerdict, Index: index, Source: "node-1", Difference: "why"},
+		verdict.Answer{Index: index, Sum: 9, ChecksumVersion: 1, Problem: "why"},
+		instruction{Kind: requestVerdict, Index: index, Source: "node-1", Verdict: verdict.Verdict{Difference: "why"}},
 		[]replicaReport{{ID: replicaID{Storage: "ledger", Created: 7, Partition: 3}, Report: report}},
 	} {
 		var encoded bytes.Buffer
@@ -29,6 +30,6 @@ func TestMessages_MatchTheGoldenFiles(t *testing.T) {
 		}
 		messages = append(messages, encoded.Bytes())
 	}
-	golden.Binary(t, "testdata/v3-messages.golden", messages...)
-	golden.Constants(t, "testdata/v3-requests.golden", "peer.go", "Protocol", "request")
+	golden.Binary(t, "testdata/v4-messages.golden", messages...)
+	golden.Constants(t, "testdata/v4-requests.golden", "peer.go", "Protocol", "request")
 }

@@ -91,6 +91,7 @@ func (in *inspected) becomeSource(ctx context.Context, index uint64) error {
 	if err := in.checkpointThrough(ctx, index); err != nil {
 		return err
 	}
+	in.replica.comparer.isRepairSource.Store(true)
 	return in.replica.comparer.recordChecks(func(checks *statedir.Checks) {
 		checks.Standing, checks.NeedsRepair, checks.ChecksumDiffers = statedir.Trusted, checks.Difference(), ""
 	})

@@ -156,7 +156,7 @@ func (a *applier) replaceState(permit *discardPermit) error {
 // restartLog makes the primary's directory the start of a new history, whatever it holds.
 func (a *applier) restartLog(permit *discardPermit) error {
 	if a.dir.Manifest() == nil {
-		if err := a.createEmptyState(permit.shard.Count); err != nil {
+		if err := a.createEmptyState(permit.shard.Count, statedir.Checks{Build: a.manager.config.Build}); err != nil {
 			return err
 		}
 	}
@@ -204,11 +204,11 @@ func (a *applier) createFirstState() error {
 		case (isRoot || floor.IsSet()) && hasCommands && a.prefersCopy():
 			return errUnfit
 		case floor.IsSet() && floor.Index == 0:
-			return a.createEmptyState(floor.Partitions)
+			return a.createEmptyState(floor.Partitions, a.firstChecks())
 		case floor.IsSet() || (!isRoot && parent == nil):
 			return errUnfit
 		case isRoot && a.machine.record.RestoredAt == 0:
-			return a.createEmptyState(a.machine.roots)
+			return a.createEmptyState(a.machine.roots, a.firstChecks())
 		case isRoot:
 			if err := a.extractBase(); !errors.Is(err, errLogUnreadable) {
 				return err
@@ -240,17 +240,17 @@ func (a *applier) firstChecks() statedir.Checks {
 		return log.HasCommandAfter(iterator, 0)
 	}
 	if a.log.lacks(format.CommandLog.IsUsed) || (a.isInSync(a.manager.host.Topology()) && a.log.lacks(hasCommands)) {
-		return statedir.Checks{Build: a.manager.build}
+		return statedir.Checks{Build: a.manager.config.Build}
 	}
-	return statedir.Checks{Build: a.manager.build, Standing: statedir.Pending}
+	return statedir.Checks{Build: a.manager.config.Build, Standing: statedir.Pending}
 }
 
-func (a *applier) createEmptyState(partitions int) error {
+func (a *applier) createEmptyState(partitions int, checks statedir.Checks) error {
 	temp, err := a.temps.create()
 	if err != nil {
 		return err
 	}
-	state := statedir.State{Partitions: partitions, Checks: a.firstChecks()}
+	state := statedir.State{Partitions: partitions, Checks: checks}
 	return a.commitState(temp, statedir.Header{State: state, Limit: 1})
 }
 

@@ -2,8 +2,14 @@ package service
 
 import (
 	"context"
+	"errors"
 	"fmt"
+	"io"
+	"math/rand/v2"
+	"os"
 	"sync"
+
+	"github.com/cespare/xxhash/v2"
 
 	"github.com/skshohagmiah/clusterkit/internal/control/topology"
 	"github.com/skshohagmiah/clusterkit/internal/tablehost"
@@ -11,7 +17,17 @@ import (
 	"github.com/skshohagmiah/clusterkit/replica/internal/protocol"
 )
 
-var executableBuild = sync.OnceValue(machine.ExecutableBuild)
+// executableBuild returns a hash of the program's file. If it cannot read that, each start counts as a new binary.
+var executableBuild = sync.OnceValue(func() uint64 {
+	path, _ := os.Executable()                  // Without a path, Open fails.
+	if file, err := os.Open(path); err == nil { //#nosec G304 -- it is this program
+		digest := xxhash.New()
+		if _, err = io.Copy(digest, file); errors.Join(err, file.Close()) == nil {
+			return digest.Sum64()
+		}
+	}
+	return rand.Uint64() //#nosec G404 -- it is no secret
+})
 
 func (s *Service) openMachines(nodeOptions tablehost.Config) (err error) {
 	declared := make(map[string]*machine.Declaration)
@@ -24,9 +40,8 @@ func (s *Service) openMachines(nodeOptions tablehost.Config) (err error) {
 		return err
 	}
 	config := machine.Config{Host: s.node, Options: nodeOptions, Router: s.router, Declared: declared}
-	config.Build = executableBuild
-	if s.isNewBuild {
-		config.Build = sync.OnceValue(machine.UnknownBuild)
+	if config.Build = s.testBuild; config.Build == 0 && len(declared) > 0 {
+		config.Build = executableBuild()
 	}
 	s.machines, err = machine.NewManager(config)
 	return err

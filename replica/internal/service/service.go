@@ -82,8 +82,8 @@ type Service struct {
 	options         Options
 	// serverAdjustments let tests inject faults.
 	serverAdjustments []func(*server.Config)
-	// isNewBuild makes the start count as that of another binary, because a test deploys within one process.
-	isNewBuild bool
+	// testBuild, unless it is 0, replaces the hash of the binary, because a test deploys within one process.
+	testBuild uint64
 
 	// Open sets these fields. A method that may run earlier must check running before it uses them.
 	logger          *slog.Logger

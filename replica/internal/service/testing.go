@@ -1,6 +1,7 @@
 package service
 
 import (
+	"cmp"
 	"time"
 
 	"github.com/skshohagmiah/clusterkit/replica/internal/engine"
@@ -9,11 +10,14 @@ import (
 )
 
 // AdjustForTests implements tablehost.TestControls.
-func (s *Service) AdjustForTests(wallClockOffset func() time.Duration) {
-	s.isNewBuild = true
+func (s *Service) AdjustForTests(wallClockOffset func() time.Duration, build uint64) {
+	s.testBuild = cmp.Or(s.testBuild, build)
 	s.AdjustServer(server.AdjustForTests)
 	s.AdjustServer(func(config *server.Config) { config.WallClockOffset = wallClockOffset })
 }
+
+// SetBuild makes a test's node count as running a certain binary. Call it before AdjustForTests.
+func (s *Service) SetBuild(build uint64) { s.testBuild = build }
 
 // AdvanceClock implements tablehost.TestControls.
 func (s *Service) AdvanceClock(partition int, d time.Duration) (committed func() bool, ok bool) {

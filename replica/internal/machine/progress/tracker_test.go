@@ -235,25 +235,20 @@ func TestVolume(t *testing.T) {
 func TestMayJoin_HoldsBackASuspectReplica(t *testing.T) {
 	t.Parallel()
 	sound := applying(900, 900)
-	uncompared := with(sound, func(r *Report) { r.IsNew, r.AwaitsComparison = true, true })
-	differing := with(sound, func(r *Report) { r.Differs = true })
-	newAndDiffering := with(differing, func(r *Report) { r.IsNew = true })
+	suspect := with(sound, func(r *Report) { r.IsSuspect = true })
 	for _, tc := range []struct {
-		name                          string
-		others, learner               Report
-		isNeeded, primaryLeaves, want bool
+		name                     string
+		learner                  Report
+		isNeeded, isMarked, want bool
 	}{
-		{name: "sound", others: sound, learner: sound, primaryLeaves: true, want: true},
-		{name: "not compared", others: sound, learner: uncompared},
-		{name: "differs", others: sound, learner: newAndDiffering},
-		{name: "has only restarted", others: sound, learner: differing, want: true},
-		{name: "all differ", others: differing, learner: newAndDiffering, want: true},
-		{name: "writes need it", others: sound, learner: newAndDiffering, isNeeded: true, want: true},
-		{name: "it would take over", others: sound, learner: newAndDiffering, isNeeded: true, primaryLeaves: true},
+		{name: "sound", learner: sound, want: true},
+		{name: "suspect", learner: suspect},
+		{name: "writes need it, but it could lead", learner: suspect, isNeeded: true},
+		{name: "writes need it, and it is marked", learner: suspect, isNeeded: true, isMarked: true, want: true},
 	} {
 		s := newScene(topology.ReplicaInSync, topology.ReplicaLearner)
-		s.reports = map[string]Report{"a": tc.others, "b": tc.others, "c": tc.learner}
-		s.PrimaryLeaves = tc.primaryLeaves
+		s.reports = map[string]Report{"a": sound, "b": sound, "c": tc.learner}
+		s.partition.Replica("c").MachineStopped = tc.isMarked
 		s.update()
 		if got := s.MayJoin(s.partition.Replica("c"), tc.isNeeded); got != tc.want {
 			t.Errorf("%s: MayJoin = %v, want %v", tc.name, got, tc.want)

@@ -12,26 +12,42 @@
 package verdict
 
 import (
+	"maps"
 	"slices"
 
 	"github.com/skshohagmiah/clusterkit/replica/internal/machine/statedir"
 )
 
-// Replica is one side of a comparison.
-type Replica struct {
+// Answer is a replica's response to each step of a comparison or a repair.
+type Answer struct {
 	Node string
+	// Index is the last command of the state that the step has used. Partitions and Version describe that state too.
+	Index               uint64
+	Partitions, Version int
+	Sum                 uint64
+	// ChecksumVersion is that of the build, or 0 if it has no Checksum method or has not answered. Only sums
+	// of the same version can be compared.
+	ChecksumVersion int `json:",omitempty"`
 	statedir.Checks
-	// Sum can be compared only with those of the same ChecksumVersion.
-	ChecksumVersion int
-	Sum             uint64
+	// HasStopped means that the replica does not apply its log, and HasCopied that this process has installed a
+	// snapshot. HasSavedChecksum means that it can test its build alone, with the checksum of its last stop.
+	HasStopped, HasCopied, HasSavedChecksum bool `json:",omitempty"`
+	// Problem is why the step has failed. It may lie in the state, in the free space, or only in the moment.
+	Problem                         string `json:",omitempty"`
+	IsUnreadable, LacksRoom, IsBusy bool   `json:",omitempty"`
+	// IsReplaced means that the snapshot of another replica has replaced an unreadable state.
+	IsReplaced bool `json:",omitempty"`
 }
 
-// CanVouchFor reports whether an agreement with r would show that other's binary is sound.
-func (r Replica) CanVouchFor(other Replica) bool {
+// IsUnsupported reports whether the node's build has no Checksum method.
+func (a Answer) IsUnsupported() bool { return a.Node != "" && a.ChecksumVersion == 0 }
+
+// canVouchFor reports whether an agreement with a would show that other's binary is sound.
+func (a Answer) canVouchFor(other Answer) bool {
 	// Two replicas that have got a faulty build together agree too, so an uncompared one must have had its build first.
-	cameFirst := r.IsOlderThan(other.Checks) || (other.IsRollback && !r.IsRollback && r.SharesRollout(other.Checks))
-	return r.Node != other.Node && r.ChecksumVersion == other.ChecksumVersion && r.ChecksumDiffers == "" &&
-		(r.Standing == statedir.Trusted || (r.Standing == statedir.Uncompared && cameFirst))
+	cameFirst := a.IsOlderThan(other.Checks) || (other.IsRollback && !a.IsRollback && a.SharesRollout(other.Checks))
+	return a.Node != other.Node && a.ChecksumVersion == other.ChecksumVersion && a.ChecksumDiffers == "" &&
+		(a.Standing == statedir.Trusted || (a.Standing == statedir.Uncompared && cameFirst))
 }
 
 // Verdict is the result of a comparison for one replica.
@@ -42,14 +58,42 @@ type Verdict struct {
 	Difference string            `json:",omitempty"`
 	// Right is a node whose state is known to be right, or "".
 	Right string `json:",omitempty"`
+	// NeedsCopy means that a snapshot of that node should replace the state.
+	NeedsCopy bool `json:",omitempty"`
 }
 
-// Decide returns the verdict on own. all has the replicas with a sum, including own, in a fixed order. Decide returns
+// Decide returns a verdict for each node about which the answers say anything.
+func Decide(answers map[string]Answer) map[string]Verdict {
+	var sums []Answer
+	for _, node := range slices.Sorted(maps.Keys(answers)) {
+		if answers[node].Problem == "" {
+			sums = append(sums, answers[node])
+		}
+	}
+	verdicts := make(map[string]Verdict)
+	for node, own := range answers {
+		decide := onSum
+		if own.Problem != "" {
+			decide = onProblem
+		}
+		v, exists := decide(own, sums)
+		// After a rollback, the difference is probably what the faulty build has left. The copy is pending again, and a
+		// build that is still faulty gets no second one.
+		isSpoiled := own.IsUnreadable || (own.Standing == statedir.Pending && own.IsRollback)
+		v.NeedsCopy = isSpoiled && v.Difference != "" && v.Right != "" && (own.Standing.Serves() || !own.HasCopied)
+		if exists {
+			verdicts[node] = v
+		}
+	}
+	return verdicts
+}
+
+// onSum returns the verdict on own. all has the replicas with a sum, including own, in a fixed order. onSum returns
 // false if none of them can say anything about own.
-func Decide(own Replica, all []Replica) (Verdict, bool) {
-	all = filter(all, func(r Replica) bool { return r.ChecksumVersion == own.ChecksumVersion })
-	voters := filter(all, func(r Replica) bool { return r.Standing.Serves() })
-	vouchers := filter(voters, func(r Replica) bool { return r.CanVouchFor(own) })
+func onSum(own Answer, all []Answer) (Verdict, bool) {
+	all = filter(all, func(a Answer) bool { return a.ChecksumVersion == own.ChecksumVersion })
+	voters := filter(all, func(a Answer) bool { return a.Standing.Serves() })
+	vouchers := filter(voters, func(a Answer) bool { return a.canVouchFor(own) })
 	if len(vouchers) == 0 && (!own.Standing.Serves() || len(voters) < 2) {
 		return Verdict{}, false
 	}
@@ -58,10 +102,10 @@ func Decide(own Replica, all []Replica) (Verdict, bool) {
 	}
 	right, isDecided := findRight(voters)
 	v := Verdict{Standing: own.Standing, Rollout: own.Rollout, Right: right.Node}
-	agrees := func(r Replica) bool { return r.Sum == own.Sum }
+	agrees := func(a Answer) bool { return a.Sum == own.Sum }
 	// A build that misapplies a rare command would otherwise pass on each node that has not met that command yet.
-	failed := filter(all, func(r Replica) bool {
-		return r.Sum != right.Sum && r.SharesRollout(own.Checks) && right.IsOlderThan(r.Checks) && !own.IsRollback
+	failed := filter(all, func(a Answer) bool {
+		return a.Sum != right.Sum && a.SharesRollout(own.Checks) && right.IsOlderThan(a.Checks) && !own.IsRollback
 	})
 	switch {
 	case isDecided && !agrees(right):
@@ -75,40 +119,41 @@ func Decide(own Replica, all []Replica) (Verdict, bool) {
 		v.Standing, v.Difference = statedir.Contradicted, differenceFrom(vouchers[0])
 	}
 	if !isDecided {
-		v.Difference = differenceFrom(filter(voters, func(r Replica) bool { return !agrees(r) })[0])
+		v.Difference = differenceFrom(filter(voters, func(a Answer) bool { return !agrees(a) })[0])
 	}
 	return v, true
 }
 
-// OnUnreadable is Decide for a replica whose own files or build have kept it from computing a sum. That may pass, so
+// onProblem is onSum for a replica whose own files or build have kept it from computing a sum. That may pass, so
 // it keeps its standing.
-func OnUnreadable(own Replica, others []Replica, difference string) (Verdict, bool) {
-	right, _ := findRight(filter(others, func(r Replica) bool {
-		return r.Standing.Serves() && !r.Differs() && r.ChecksumVersion == own.ChecksumVersion
+func onProblem(own Answer, others []Answer) (Verdict, bool) {
+	right, _ := findRight(filter(others, func(a Answer) bool {
+		return a.Standing.Serves() && !a.Differs() && a.ChecksumVersion == own.ChecksumVersion
 	}))
-	v := Verdict{Standing: own.Standing, Rollout: own.Rollout, Difference: difference, Right: right.Node}
-	return v, slices.ContainsFunc(others, func(r Replica) bool { return r.Standing.Serves() })
+	v := Verdict{Standing: own.Standing, Rollout: own.Rollout, Right: right.Node}
+	v.Difference = "its state cannot be read: " + own.Problem
+	return v, own.IsUnreadable && slices.ContainsFunc(others, func(a Answer) bool { return a.Standing.Serves() })
 }
 
 // findRight returns one of the voters whose sum is right, or false if the sums do not show that. All voters must have
 // the same ChecksumVersion.
-func findRight(voters []Replica) (Replica, bool) {
-	oldest := filter(voters, func(r Replica) bool {
-		return !slices.ContainsFunc(voters, func(other Replica) bool { return other.IsOlderThan(r.Checks) })
+func findRight(voters []Answer) (Answer, bool) {
+	oldest := filter(voters, func(a Answer) bool {
+		return !slices.ContainsFunc(voters, func(other Answer) bool { return other.IsOlderThan(a.Checks) })
 	})
 	for _, candidate := range oldest {
-		agrees := func(r Replica) bool { return r.Sum == candidate.Sum }
+		agrees := func(a Answer) bool { return a.Sum == candidate.Sum }
 		// A difference from before the rollout is not the fault of the new build.
 		speaksForItsBuild := len(filter(oldest, agrees)) == len(oldest) && candidate.ChecksumDiffers == ""
 		if speaksForItsBuild || 2*len(filter(voters, agrees)) > len(voters) {
 			return candidate, true
 		}
 	}
-	return Replica{}, false
+	return Answer{}, false
 }
 
 // rolloutAmong corrects the count of a replica that has missed a rollout, or has had canaries that the others have not.
-func rolloutAmong(own Replica, all []Replica) int {
+func rolloutAmong(own Answer, all []Answer) int {
 	rollout := own.Rollout
 	for _, other := range all {
 		switch {
@@ -122,10 +167,10 @@ func rolloutAmong(own Replica, all []Replica) int {
 	return rollout
 }
 
-func differenceFrom(other Replica) string {
+func differenceFrom(other Answer) string {
 	return "its checksum is not that of " + other.Node + " after the same commands"
 }
 
-func filter(replicas []Replica, keep func(Replica) bool) []Replica {
-	return slices.DeleteFunc(slices.Clone(replicas), func(r Replica) bool { return !keep(r) })
+func filter(replicas []Answer, keep func(Answer) bool) []Answer {
+	return slices.DeleteFunc(slices.Clone(replicas), func(a Answer) bool { return !keep(a) })
 }
