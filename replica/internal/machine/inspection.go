@@ -13,6 +13,7 @@ import (
 	"github.com/skshohagmiah/clusterkit/internal/control/topology"
 	"github.com/skshohagmiah/clusterkit/internal/transport/jsonstream"
 	"github.com/skshohagmiah/clusterkit/internal/util/guard"
+	"github.com/skshohagmiah/clusterkit/replica/internal/machine/verdict"
 )
 
 // inspection leads the replicas of one partition through the steps of a comparison or a repair. Any node can run one.
@@ -23,41 +24,23 @@ import (
 type inspection struct {
 	streams map[string]*jsonstream.Stream
 	// answers has the last answer of each node.
-	answers map[string]Answer
-}
-
-// Answer is a replica's response to each step of an inspection.
-type Answer struct {
-	// Index is the last command of the state that the step has used. Partitions and Version describe that state too.
-	Index               uint64
-	Partitions, Version int
-	Sum                 uint64
-	// Differs means that the replica had a recorded difference at the start.
-	Differs bool `json:",omitempty"`
-	// IsUnsupported means that the node's machine has no Checksum method. Problem is why the step has failed.
-	IsUnsupported bool   `json:",omitempty"`
-	Problem       string `json:",omitempty"`
-	// IsUnreadable and LacksRoom mean that the Problem lies in the state, or in the free space.
-	IsUnreadable bool `json:",omitempty"`
-	LacksRoom    bool `json:",omitempty"`
-	// IsReplaced means that the snapshot of another replica has replaced an unreadable state.
-	IsReplaced bool `json:",omitempty"`
+	answers map[string]verdict.Answer
 }
 
 // instruction is one step of an inspection. The methods of inspected describe the fields.
 type instruction struct {
-	Kind       requestKind
-	Index      uint64 `json:",omitempty"`
-	Source     string `json:",omitempty"`
-	Difference string `json:",omitempty"`
+	Kind    requestKind
+	Index   uint64          `json:",omitempty"`
+	Source  string          `json:",omitempty"`
+	Verdict verdict.Verdict `json:",omitzero"`
 }
 
 // inspect waits until it has reserved the replicas on some nodes. The caller must close the result.
 func (m *Manager) inspect(ctx context.Context, record *topology.Table, partition int, nodes []string) *inspection {
-	in := &inspection{streams: make(map[string]*jsonstream.Stream), answers: make(map[string]Answer)}
+	in := &inspection{streams: make(map[string]*jsonstream.Stream), answers: make(map[string]verdict.Answer)}
 	request := newRequest(requestInspection, record, partition, 0)
 	for _, node := range slices.Sorted(slices.Values(nodes)) {
-		var answer Answer
+		var answer verdict.Answer
 		stream, err := m.request(ctx, node, request)
 		if err == nil {
 			in.streams[node] = stream
@@ -93,7 +76,7 @@ func (in *inspection) highestIndex() (index uint64) {
 
 // instruct runs a step on some reserved nodes at the same time, and stores their answers.
 func (in *inspection) instruct(step instruction, nodes ...string) {
-	answers := make([]Answer, len(nodes))
+	answers := make([]verdict.Answer, len(nodes))
 	var running sync.WaitGroup
 	for i, node := range nodes {
 		running.Go(func() {
@@ -121,7 +104,7 @@ func (in *inspection) err() (err error) {
 // inspected is the side of an inspection that one replica runs.
 type inspected struct {
 	replica *replica
-	answer  Answer
+	answer  verdict.Answer
 	// export and copy are a snapshot and the machine that runs in it. They may be nil.
 	export *Export
 	copy   Instance
@@ -132,7 +115,7 @@ type inspected struct {
 // serveInspection serves a requestInspection. r may be nil.
 func (m *Manager) serveInspection(ctx context.Context, stream *jsonstream.Stream, r *replica) {
 	if r == nil {
-		_ = stream.Send(Answer{Problem: errNoReplica.Error()}) // The other node reports its own error.
+		_ = stream.Send(verdict.Answer{Problem: errNoReplica.Error()}) // The other node reports its own error.
 		return
 	}
 	if m.inspecting.Acquire(ctx, 1) != nil {
@@ -156,25 +139,24 @@ func (in *inspected) serve(ctx context.Context, stream *jsonstream.Stream, giveU
 	limit := 2 * r.machine.slowStepTimeout()
 	defer func() {
 		defer time.AfterFunc(limit, giveUp).Stop()
+		r.comparer.isRepairSource.Store(false)
 		in.dropCopy()
 	}()
-	r.mu.Lock()
-	in.answer = Answer{Index: r.applied, Differs: r.state.Checks.Differs(), IsUnsupported: !r.machine.Checksums}
-	r.mu.Unlock()
+	in.answer = r.describe()
 	for {
 		var step instruction
 		if stream.Send(in.answer) != nil || stream.Receive(&step) != nil {
 			return
 		}
 		overdue := time.AfterFunc(limit, giveUp)
-		if step.Source != "" {
+		if step.Source != "" || step.Verdict.NeedsCopy {
 			overdue.Stop() // A copy takes as long as the network needs.
 		}
 		err := guard.Isolate(func() error { return in.follow(ctx, step) })
 		overdue.Stop()
 		in.answer.Problem = ""
 		if err != nil {
-			in.answer.Problem, in.answer.LacksRoom = err.Error(), lacksRoom(err)
+			in.answer.Problem, in.answer.LacksRoom, in.answer.IsBusy = err.Error(), lacksRoom(err), isNotReady(err)
 		}
 	}
 }
@@ -186,9 +168,9 @@ func (in *inspected) follow(ctx context.Context, step instruction) error {
 	case requestChecksum:
 		return in.computeChecksum(ctx, step.Index)
 	case requestVerdict:
-		return in.acceptVerdict(ctx, step)
+		return in.acceptVerdict(ctx, step.Verdict)
 	case requestCheckpoint:
-		return in.checkpointThrough(ctx, step.Index)
+		return in.becomeSource(ctx, step.Index)
 	case requestReplacement:
 		return in.replaceFrom(ctx, step.Source)
 	case requestRepaired:
