@@ -165,7 +165,7 @@ const (
 	// so they cannot join the in-sync set.
 	ProblemMachineCopyFailing ProblemKind = "machine_copy_failing"
 	// ProblemMachineDiffers means that replicas of a state machine have other results or checksums than they should.
-	// They keep serving, and the problem lasts until an operator repairs them.
+	// One that is known to be wrong also counts as stopped. Otherwise they keep serving until a repair.
 	ProblemMachineDiffers ProblemKind = "machine_differs"
 	// ProblemMachineUndeclared is ProblemUndeclared for a state machine.
 	ProblemMachineUndeclared ProblemKind = "machine_undeclared"
@@ -178,6 +178,7 @@ const (
 	// ProblemLagging means that a node has replicas in the state ReplicaLagging.
 	ProblemLagging ProblemKind = "lagging"
 	// ProblemMachineSetAside means that a node keeps a former state of a state machine, until an operator deletes it.
+	// The message says so if a new build has started from that state without a comparison.
 	ProblemMachineSetAside ProblemKind = "machine_set_aside"
 	// ProblemPaused means that healing and balancing are paused.
 	ProblemPaused ProblemKind = "paused"

@@ -96,20 +96,28 @@ func TestRepair_ReplacesThePrimaryAndLeavesNothingToReplay(t *testing.T) {
 	})
 }
 
-func TestDiffer_ASingleReplicaNoticesAReplayUnderNewRules(t *testing.T) {
-	runEachKind(t, 1, 1, func(t *testing.T, c *cluster) {
-		for range 3 {
-			c.add(0, "alice", 1)
-			time.Sleep(time.Second)
-		}
-		c.Kill(0)
-		c.doubleOn(0)
-		c.Restart(0)
-		c.awaitProblems(topology.ProblemMachineDiffers, 1)
-		c.succeed(c.repairFrom(0))
-		c.totals["alice"] = 6
-		c.check()
-	})
+func TestDiffer_ResultsDecideWhereStatesCannotBeCompared(t *testing.T) {
+	t.Parallel()
+	for name, declare := range map[string]func(*clusterkit.ClusterKit, *faults) app{
+		"no other replica": inMemory.withOneBinary(), "no Checksum": onDisk.with(statemachine.WithoutChecksum()),
+	} {
+		t.Run(name, func(t *testing.T) {
+			runCustom(t, 1, 1, declare, func(_ *testing.T, c *cluster) {
+				for range 3 {
+					c.add(0, "alice", 1)
+					time.Sleep(time.Second)
+				}
+				c.Kill(0)
+				c.doubleOn(0)
+				c.Restart(0)
+				c.awaitProblems(topology.ProblemMachineDiffers, 1)
+				c.succeed(c.repairFrom(0))
+				c.awaitProblems("", 0)
+				c.totals["alice"] = 6
+				c.add(0, "alice", 0)
+			})
+		})
+	}
 }
 
 // forgetfulBuild declares a machine in memory. If forgets is true at the start of a node, its open drops a field.

@@ -85,8 +85,8 @@ type Pruner interface {
 	Prune(keep func(key string) bool) error
 }
 
-// Checksummer is a Machine whose states ClusterKit can compare, which it does after the binary has changed and in
-// "clusterkit verify". That finds a difference which no result has shown yet.
+// Checksummer is a Machine whose states ClusterKit can compare, which it does before a replica serves under a new
+// binary, after a migration or a result that differs, and in "clusterkit verify". See also [WithChecksumVersion].
 type Checksummer interface {
 	// Checksum returns a hash of the logical state, such as the sorted rows. It must not depend on the layout of files.
 	// ClusterKit calls it on a machine that it has opened from a snapshot, and on the running one in a graceful stop,

@@ -275,6 +275,12 @@ func TestRollout_OfAnotherChecksumNeedsItsVersion(t *testing.T) {
 		r.wantDeployed(declared, r.Running()...)
 		r.check()
 		r.awaitReported(topology.ProblemMachineDiffers)
+		for _, node := range r.Running() {
+			for _, dir := range r.machineFiles(node, "set-aside-*") {
+				r.deleteTree(dir)
+			}
+		}
+		r.awaitProblems("", 0)
 
 		declared.id, declared.forgets = 7, true
 		r.deploy(declared, 0)

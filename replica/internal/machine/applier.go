@@ -64,10 +64,9 @@ type applier struct {
 	checkpoints checkpointer
 
 	// savedChecksumErr is errContradicted once the state has failed that test, and hasPassedAlone means that it has
-	// passed. An uncompared state avoids saves until rollbackEnd. See new_build.go.
+	// passed. See new_build.go.
 	savedChecksumErr error
 	hasPassedAlone   bool
-	rollbackEnd      time.Time
 
 	// needsCopy means that the directory must be replaced, although its manifest may fit the log.
 	needsCopy bool

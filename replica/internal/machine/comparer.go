@@ -3,6 +3,7 @@ package machine
 import (
 	"cmp"
 	"errors"
+	"maps"
 	"slices"
 	"sync/atomic"
 	"time"
@@ -86,18 +87,18 @@ func (c *comparer) compare() error {
 		if reference = c.surveyPeers().Reference; reference == "" { // openUnderThisBuild has to find another way.
 			return r.runErrand(r.ctx, func(*applier) error { return errReopen })
 		}
-		t := r.manager.host.Topology()
-		nodes = append(slices.DeleteFunc(nodes, func(node string) bool { // A rollout does not wait for a slow node.
-			return node == reference || (node != self && (!t.Active(node) || t.Node(node).IsUnfit()))
-		}), reference)
+		nodes = slices.Compact(slices.Sorted(slices.Values(append(nodes, reference))))
 	}
 	in := r.manager.inspect(r.ctx, r.machine.record, r.partition, nodes)
 	defer in.close()
 	if nodes == nil || c.dueNodes() == nil { // Another node has been faster.
 		return nil
 	}
+	maps.DeleteFunc(in.answers, func(node string, answer verdict.Answer) bool { // A rollout waits for no slow node.
+		return reference != "" && node != reference && node != self && (answer.IsBehind || answer.HasStopped)
+	})
 	if in.compare(); in.err() == nil {
-		c.comparedWith = slices.Sorted(slices.Values(nodes))
+		c.comparedWith = nodes
 	}
 	own, other := in.answers[self], in.answers[reference]
 	switch {
@@ -139,6 +140,7 @@ func (r *replica) describe() verdict.Answer {
 	answer := verdict.Answer{
 		Node: r.manager.host.ID(), Index: r.applied, Checks: r.state.Checks, HasSavedChecksum: r.hasSavedChecksum,
 		HasStopped: r.faultLocked() != nil || r.phase == PhaseCopying, HasCopied: r.copier.installed.Load() > 0,
+		IsBehind: !r.hasCaughtUp || r.feed.lag() > time.Second,
 	}
 	if r.machine.Checksums {
 		answer.ChecksumVersion = r.machine.ChecksumVersion

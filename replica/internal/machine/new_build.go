@@ -113,7 +113,7 @@ func (c *comparer) surveyPeers() (survey verdict.Survey) {
 	return survey
 }
 
-// testSavedChecksum reports whether this build reads the closed state as the previous one has left it. It returns
+// testSavedChecksum reports whether this build reads and saves the state as the previous one has left it. It returns
 // false without an error if it cannot tell.
 func (a *applier) testSavedChecksum() (isSound bool, err error) {
 	header := a.dir.Manifest().Header
@@ -133,8 +133,7 @@ func (a *applier) testSavedChecksum() (isSound bool, err error) {
 	if err == nil && (copied != "" || a.machine.Syncs) { // On a full disk, an engine has only the original.
 		header.Limit = header.Index + 1 // An engine that has stored later commands cannot be compared.
 		err = a.callWithin(2*a.machine.slowStepTimeout(), "Checksum", func() error {
-			_, err := a.machine.probe(cmp.Or(copied, a.dir.StatePath()), &header)
-			return err
+			return a.temps.probeThroughSave(cmp.Or(copied, a.dir.StatePath()), &header)
 		})
 		a.endStep()
 		isSound = err == nil
@@ -182,7 +181,7 @@ func (a *applier) proceedUncompared() error {
 	if err := a.setAside(reasonUncompared); err != nil {
 		return err
 	}
-	a.hasPassedAlone, a.rollbackEnd = false, time.Now().Add(rollbackTime)
+	a.hasPassedAlone = false
 	a.manager.findSetAside()
 	return a.amendChecks(func(checks *statedir.Checks) { checks.Standing = statedir.Uncompared })
 }
@@ -190,6 +189,9 @@ func (a *applier) proceedUncompared() error {
 // isSuspect reports whether a save might replace a good state by a wrong one.
 func (a *applier) isSuspect() bool {
 	checks := a.dir.Manifest().Checks
-	return !checks.Standing.Serves() || checks.Differs() ||
-		(checks.Standing == statedir.Uncompared && time.Now().Before(a.rollbackEnd))
+	if checks.Standing == statedir.Uncompared && !checks.Differs() { // To delete the old states accepts the build.
+		warnings := a.manager.asideWarnings.Load()
+		return time.Since(a.manager.started) < rollbackTime && (warnings == nil || len(*warnings) > 0)
+	}
+	return !checks.Standing.Serves() || checks.Differs()
 }

@@ -44,9 +44,8 @@ func (m *machine) openInto(opened *Instance, path string, header *statedir.Heade
 var errOtherChecksum = errors.New("its Checksum is not that of the machine that has saved it: " +
 	"roll back the build, or make save and open keep the whole state")
 
-// probe is openInto for an instance that it closes again. It also checks the header's StopChecksum, if there is one.
-// It returns a panic as an error.
-func (m *machine) probe(path string, header *statedir.Header) (last uint64, err error) {
+// useOnce is openInto for an instance that it passes to use, and closes again. It returns a panic as an error.
+func (m *machine) useOnce(path string, header *statedir.Header, use func(Instance) error) (last uint64, err error) {
 	err = guard.Isolate(func() (err error) {
 		var instance Instance
 		defer func() {
@@ -54,9 +53,19 @@ func (m *machine) probe(path string, header *statedir.Header) (last uint64, err 
 				err = errors.Join(err, instance.Close())
 			}
 		}()
-		if last, err = m.openInto(&instance, path, header); err != nil || header.StopChecksum == 0 ||
-			!m.Checksums || header.ChecksumVersion != m.ChecksumVersion {
+		if last, err = m.openInto(&instance, path, header); err != nil {
 			return err
+		}
+		return use(instance)
+	})
+	return last, err
+}
+
+// probe checks that a state opens, and has the header's StopChecksum, if there is one.
+func (m *machine) probe(path string, header *statedir.Header) (last uint64, err error) {
+	return m.useOnce(path, header, func(instance Instance) error {
+		if !m.canTest(header) {
+			return nil
 		}
 		sum, err := instance.Checksum()
 		if err == nil && sum != header.StopChecksum {
@@ -64,7 +73,11 @@ func (m *machine) probe(path string, header *statedir.Header) (last uint64, err 
 		}
 		return err
 	})
-	return last, err
+}
+
+// canTest reports whether a header has a StopChecksum that this build should reproduce.
+func (m *machine) canTest(header *statedir.Header) bool {
+	return m.Checksums && header.StopChecksum != 0 && header.ChecksumVersion == m.ChecksumVersion
 }
 
 // openInstance opens the current state of the directory. If a graceful stop has saved that and it is unusable,
@@ -197,7 +210,7 @@ func (a *applier) publishState() {
 	a.update(func() {
 		a.state, a.synced, a.savedBytes = manifest.State, synced, manifest.Bytes()
 		a.state.Checks = a.underThisBuild(manifest.Checks)
-		a.hasSavedChecksum = manifest.StopChecksum != 0 && manifest.ChecksumVersion == a.machine.ChecksumVersion
+		a.hasSavedChecksum = a.machine.canTest(&manifest.Header)
 	})
 }
 

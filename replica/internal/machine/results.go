@@ -57,7 +57,9 @@ func (a *applier) compareResults(element *format.Command) error {
 		return a.proceedUncompared()
 	}
 	return a.amendChecks(func(checks *statedir.Checks) {
-		if a.machine.Checksums {
+		// The only replica has nobody to ask. If its binary has not changed either, Apply is not deterministic.
+		isAlone := len(a.partitionIn(a.manager.host.Topology()).Replicas) == 1 && checks.Standing == statedir.Trusted
+		if a.machine.Checksums && !isAlone {
 			checks.DoubtedAt = command
 		} else if !checks.Differs() {
 			checks.NeedsRepair = fmt.Sprintf("its result of command %d is not the one that %s had as the primary",

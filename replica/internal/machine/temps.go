@@ -80,6 +80,21 @@ func (t *temps) tryOpen(path string, header *statedir.Header) (last uint64, err 
 	return last, nil
 }
 
+// probeThroughSave is machine.probe for what this build would save of a state, because a save can lose data too. If it
+// cannot save, as on a full disk, it probes the state itself.
+func (t *temps) probeThroughSave(path string, header *statedir.Header) error {
+	saved, err := t.create()
+	defer t.remove(saved)
+	if err == nil && t.manager.checkRoom(statedir.Size(path)) == nil {
+		save := func(instance Instance) error { return instance.Snapshot()(saved) }
+		if _, err := t.machine.useOnce(path, header, save); err == nil {
+			path = saved
+		}
+	}
+	_, err = t.machine.probe(path, header)
+	return err
+}
+
 // verify is tryOpen for a snapshot that is about to become a state. It also makes the files durable.
 func (t *temps) verify(path string, header *statedir.Header) error {
 	if _, err := t.tryOpen(path, header); err != nil {

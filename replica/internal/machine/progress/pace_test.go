@@ -58,7 +58,7 @@ func TestMayJoin_AcceptsASlowerReplicaThatIsTheLastOutsideTheZone(t *testing.T) 
 		{"another is the last", "b", slower, false},
 		{"it can catch up first", "c", behind, false},
 		{"it has failed", "c", with(slower, func(r *Report) { r.Activity = Paused }), false},
-		{"not compared", "c", with(slower, func(r *Report) { r.AwaitsComparison = true }), false},
+		{"not compared", "c", with(slower, func(r *Report) { r.IsSuspect = true }), false},
 	} {
 		s := newScene(topology.ReplicaInSync, topology.ReplicaLagging)
 		s.reports = map[string]Report{"a": own, "b": own, "c": tc.report}

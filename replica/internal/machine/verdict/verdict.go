@@ -32,6 +32,8 @@ type Answer struct {
 	// HasStopped means that the replica does not apply its log, and HasCopied that this process has installed a
 	// snapshot. HasSavedChecksum means that it can test its build alone, with the checksum of its last stop.
 	HasStopped, HasCopied, HasSavedChecksum bool `json:",omitempty"`
+	// IsBehind means that the others would have to wait until it has applied its log.
+	IsBehind bool `json:",omitempty"`
 	// Problem is why the step has failed. It may lie in the state, in the free space, or only in the moment.
 	Problem                         string `json:",omitempty"`
 	IsUnreadable, LacksRoom, IsBusy bool   `json:",omitempty"`
