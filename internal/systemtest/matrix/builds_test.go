@@ -23,6 +23,7 @@ var builds = []event{
 	{name: "surge-opens-less", shortSize: 1, needs: []requirement{machines}, play: faultySurge(opensLess)},
 	{name: "surge-saves-less", shortSize: 3, needs: []requirement{machines}, play: faultySurge(savesLess)},
 	{name: "new-results", shortSize: 2, needs: []requirement{machines}, play: changeResults},
+	{name: "new-checksum", shortSize: 3, needs: []requirement{machines}, play: changeChecksum},
 }
 
 // machineBuild is the code of a tally.
@@ -30,6 +31,8 @@ type machineBuild struct {
 	// version is the highest one that the build supports.
 	version int
 	bug     machineBug
+	// checksumVersion changes the checksum of every state, and the build declares that.
+	checksumVersion int
 	// negatesResults changes what Apply returns, but not what it does.
 	negatesResults bool
 }
@@ -107,11 +110,15 @@ func rollBackBeforeUpgrade(w *world) {
 
 func rollBackAfterUpgrade(w *world) {
 	upgrade(w)
-	w.expectStoppedRollout(machineBuild{version: w.build.version - 1})
+	previous := w.build
+	previous.version--
+	w.expectStoppedRollout(previous)
 }
 
 func faultyCanary(w *world) {
-	w.expectStoppedRollout(machineBuild{version: w.build.version, bug: cannotOpen})
+	faulty := w.build
+	faulty.bug = cannotOpen
+	w.expectStoppedRollout(faulty)
 }
 
 // expectStoppedRollout starts one node with a build that must never become ready, and then rolls it back.
@@ -147,7 +154,8 @@ func faultyEverywhere(bug machineBug) func(*world) {
 }
 
 func failMigration(w *world) {
-	w.build = machineBuild{version: w.build.version + 1, bug: cannotMigrate}
+	w.build.version++
+	w.build.bug = cannotMigrate
 	rollingRestart(w)
 	defer w.outage("no node can migrate")()
 	w.raiseVersion()

@@ -131,7 +131,7 @@ func (m *tally) Prune(keep func(key string) bool) error {
 func (m *tally) Checksum() (uint64, error) {
 	time.Sleep(time.Duration(m.state.Padding>>20) * checksumTimePerMiB)
 	encoded, err := json.Marshal(m.state)
-	return uint64(crc32.ChecksumIEEE(encoded)), err
+	return uint64(crc32.ChecksumIEEE(encoded)) + uint64(m.app.build.checksumVersion), err
 }
 
 func (m *tally) Close() error {
@@ -186,7 +186,8 @@ func declareMachines[M anyTally](p process, wrap func(*tally) M) app {
 		set := statemachine.New(p.node, name, func(dir string) (M, error) {
 			m, err := a.openTally(name, dir)
 			return wrap(m), err
-		}, statemachine.WithRetainBytes(retainBytes), statemachine.WithVersion(p.build.version))
+		}, statemachine.WithRetainBytes(retainBytes), statemachine.WithVersion(p.build.version),
+			statemachine.WithChecksumVersion(p.build.checksumVersion))
 		keyOf := func(r *http.Request) string { return r.URL.Query().Get("key") }
 		read := p.node.Route(name, keyOf, http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 			err := set.Read(r.Context(), keyOf(r), func(m M) error {

@@ -15,7 +15,10 @@ var rollouts = []event{
 	{name: "rollout-cannot-apply", shortSize: 3, needs: []requirement{machines}, play: faultyRollout(cannotApply)},
 	{name: "rollout-opens-less", shortSize: 3, needs: []requirement{machines}, play: faultyRollout(opensLess)},
 	{name: "rollout-saves-less", shortSize: 1, needs: []requirement{machines}, play: faultyRollout(savesLess)},
-	{name: "rollout-misapplies", shortSize: 2, needs: []requirement{machines, witness}, play: faultyRollout(misapplies)},
+	{
+		name: "rollout-misapplies", shortSize: 2, needs: []requirement{machines, witness},
+		play: faultyRollout(misapplies),
+	},
 	{name: "rollout-cannot-migrate", shortSize: 1, needs: []requirement{machines}, play: failMigration},
 }
 
@@ -108,6 +111,13 @@ func changeResults(w *world) {
 	w.awaitSoundMachines()
 	w.leave(added...)
 	w.build.negatesResults = false
+	rollingRestart(w)
+	w.awaitSoundMachines()
+}
+
+// changeChecksum deploys a build that computes its checksums in another way, and says so.
+func changeChecksum(w *world) {
+	w.build.checksumVersion++
 	rollingRestart(w)
 	w.awaitSoundMachines()
 }

@@ -75,7 +75,7 @@ func newWorld(t *testing.T, f feature, size int, seed uint64, minLease time.Dura
 	w := &world{
 		t: t, feature: f, size: size, random: rand.New(rand.NewPCG(seed, 1)), started: time.Now(), ledger: newLedger(),
 		releases: make(map[int]release), zones: make(map[int]string), hung: make(map[int]bool),
-		webPods: make(map[int]bool), minLease: minLease, build: machineBuild{version: 1},
+		webPods: make(map[int]bool), minLease: minLease, build: machineBuild{version: 1, checksumVersion: 1},
 	}
 	w.load = &load{world: w}
 	w.holders = &holders{t: t, latest: make(map[string]*tenure)}
@@ -121,7 +121,7 @@ func (w *world) play(e event) {
 	}
 	w.log.take()
 	w.unsound = make(map[int]bool)
-	w.copies.areSlow.Store(e.isPlanned)
+	w.copies.areSlow.Store(e.isPlanned && w.feature.padding == 0) // A pause in each write would add up to hours.
 	w.copies.wasSlow.Store(false)
 	stopLoad := w.load.start()
 	defer stopLoad()
