@@ -40,28 +40,23 @@ run_client() {
 	done
 }
 
-# check_entries N reads all accounts through node-N, and looks for the entries of each finished round.
+# check_entries reads all accounts through node-1, and looks for the entries of each finished round.
 check_entries() {
 	local rounds round tenant account
 	rounds=$(tail -n 1 "$dir/rounds")
 	for tenant in "${tenants[@]}"; do
-		account=$(await '"entries"' "127.0.0.1:$((9079 + $1))/$tenant")
+		account=$(await '"entries"' "127.0.0.1:9080/$tenant")
 		for ((round = 1; round <= rounds; round++)); do
 			[[ $account == *"\"sale-$round\""* ]] || fail "$tenant has lost sale-$round: $account"
 		done
 	done
-	echo "Read all $((rounds * ${#tenants[@]})) entries through node-$1."
-}
-
-stop() {
-	kill "${pids[$1]}"
-	wait "${pids[$1]}"
-	unset "pids[$1]"
+	echo "Read all $((rounds * ${#tenants[@]})) entries."
 }
 
 # deploy N BINARY restarts node-N gracefully with the binary.
 deploy() {
-	stop "$1"
+	kill "${pids[$1]}"
+	wait "${pids[$1]}"
 	start "$1" "$2"
 }
 
@@ -74,6 +69,7 @@ becomes_ready() {
 	done
 }
 
+go build -C ../.. -o "$dir/clusterkit" ./cmd/clusterkit
 build_faulty
 start_cluster
 add_entries 1
@@ -84,8 +80,9 @@ echo "Deploying the faulty build to node-1."
 deploy 1 faulty
 ! becomes_ready 1 10 || fail "node-1 is ready with the faulty build"
 echo "node-1 is not ready after 10 s, so the rollout halts. Health says:"
-await machine_differs 127.0.0.1:8081/health/detailed
-check_entries 1
+await machine_differs 127.0.0.1:8081/health/detailed >/dev/null
+{ "$dir/clusterkit" status || true; } | grep "differs on node-1"
+check_entries
 
 echo "Rolling node-1 back."
 deploy 1 sqlite
@@ -93,7 +90,6 @@ becomes_ready 1 60 || fail "node-1 is not ready after the rollback"
 touch "$dir/stop"
 wait "${pids[0]}"
 unset 'pids[0]'
-echo "node-1 is ready, and no request has failed. Stopping the other nodes, so that only its files can answer."
-stop 3
-stop 2
-check_entries 1
+echo "node-1 is ready, and no request has failed."
+check_entries
+"$dir/clusterkit" verify
