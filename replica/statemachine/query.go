@@ -36,7 +36,9 @@ type Query[Q, A any] struct {
 // read has the rules of the function of [Set.Read], and may run several times for one call. Its context ends when the
 // caller leaves. Its answer may share memory with the machine. Its error or panic fails only the call.
 //
-// A client that may read the key may call the query, so read should return only data of that key.
+// A client that may read the key may call the query, so read should return only data of that key. Only a client
+// that may read all keys can pass the empty key, as [Query.AskAll] does. A function that reads its whole partition
+// should therefore return an error for any other key.
 func NewQuery[M Machine[C, R], C, R, Q, A any](
 	set *Set[M, C, R], name string, read func(ctx context.Context, machine M, key string, question Q) (A, error),
 ) *Query[Q, A] {
@@ -115,20 +117,33 @@ func (q *Query[Q, A]) Wait(ctx context.Context, key string, question Q) (A, erro
 func (q *Query[Q, A]) call(
 	ctx context.Context, key string, question Q, send func(context.Context, string, protocol.Method) ([]byte, error),
 ) (zero A, err error) {
-	if err := q.raw.Err(); err != nil {
+	method, err := q.encode(question)
+	if err != nil {
 		return zero, err
-	}
-	method := q.method
-	if method.Argument, err = q.questions.Encode(question); err != nil {
-		return zero, fmt.Errorf("statemachine: encode the question of query %q: %w", method.Name, err)
 	}
 	encoded, err := send(ctx, key, method)
 	if err != nil {
 		return zero, err
 	}
+	return q.decode(encoded)
+}
+
+// encode returns the query with its question. It also reports an invalid declaration.
+func (q *Query[Q, A]) encode(question Q) (method protocol.Method, err error) {
+	if err := q.raw.Err(); err != nil {
+		return method, err
+	}
+	method = q.method
+	if method.Argument, err = q.questions.Encode(question); err != nil {
+		return method, fmt.Errorf("statemachine: encode the question of query %q: %w", method.Name, err)
+	}
+	return method, nil
+}
+
+func (q *Query[Q, A]) decode(encoded []byte) (zero A, _ error) {
 	answer, err := q.answers.Decode(encoded)
 	if err != nil {
-		return zero, fmt.Errorf("statemachine: read the answer of query %q: %w", method.Name, err)
+		return zero, fmt.Errorf("statemachine: read the answer of query %q: %w", q.method.Name, err)
 	}
 	return answer, nil
 }

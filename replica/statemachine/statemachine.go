@@ -205,9 +205,11 @@ func (s *Set[M, C, R]) Upgrade(ctx context.Context) error {
 	return s.node.Admin().AlterTable(ctx, s.raw.Name(), clusterkit.TableChange{Version: &s.version})
 }
 
-// KeyIn returns a key that belongs to a partition, for a command or a read that concerns all of it. A job of
+// KeyIn returns a key that belongs to a partition, for a command or a read that concerns that one partition. A job of
 // RunOnPrimary can use it to delete old rows, for example. The key is a small decimal number, and stays in that
 // partition through all splits. KeyIn tries about 256 keys, or as many as the cluster has buckets.
+//
+// To read all partitions, use [Query.AskAll]. A loop over KeyIn misses half of the keys during a split.
 //
 // The error is clusterkit.ErrNotReady until the node has joined, and replica.ErrInvalid for an unknown partition.
 func (s *Set[M, C, R]) KeyIn(partition int) (string, error) {

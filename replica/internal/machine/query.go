@@ -24,7 +24,7 @@ type queryClass struct{ isWatch, forClient bool }
 // Query reads an instance, and returns the encoded answer. It may panic or block.
 type Query func(ctx context.Context, instance Instance, key string, call protocol.Method) ([]byte, error)
 
-// Query serves an OpQuery or an OpWatchQuery whose key is in its partition. It takes the steps of a read, and repeats
+// Query serves an OpQuery or an OpWatchQuery for a partition that exists. It takes the steps of a read, and repeats
 // only the last one while it waits: every later state is committed too. If the primary or its instance changes, the
 // response makes the sender's router try again.
 func (m *Manager) Query(ctx context.Context, request *protocol.Request, query Query) protocol.Response {

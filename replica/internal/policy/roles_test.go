@@ -48,6 +48,7 @@ func TestAuthorize_Requests(t *testing.T) {
 		"lock of a tag":        {onKeys(protocol.OpGetForUpdate, protocol.Key{Name: "{a}"}), true},
 		"lock of another tag":  {onKeys(protocol.OpGetForUpdate, protocol.Key{Name: "{b}"}), false},
 		"query":                {onKeys(protocol.OpQuery, hidden), false},
+		"query of a partition": {onKeys(protocol.OpQuery, protocol.Key{Table: "t"}), false},
 		"waiting query":        {onKeys(protocol.OpWatchQuery, hidden), false},
 		"method":               {onKeys(protocol.OpMethod, writable), true},
 		"method of a reader":   {onKeys(protocol.OpMethod, readable), false},

@@ -99,6 +99,7 @@ const (
 	// The response is StatusConflict if the machine cannot be exported. Result is then the archive of an empty state.
 	OpExport
 	// OpQuery runs Method as a query of the state machine Keys[0].Table, linearizably. The response has Result.
+	// With an empty key, it may go to any partition. Only a client that may read all keys may read that one.
 	// The engine does not handle it; package machine does.
 	OpQuery
 	// OpWatchQuery is OpQuery, but waits while the query has no answer.

@@ -4,6 +4,7 @@ import (
 	"context"
 
 	"github.com/skshohagmiah/clusterkit/replica/internal/protocol"
+	"github.com/skshohagmiah/clusterkit/replica/internal/router"
 )
 
 // Query runs a query of a state machine on the primary of a key, and returns the answer.
@@ -18,6 +19,27 @@ func (t *Table) Query(ctx context.Context, key string, query protocol.Method) (_
 	request := protocol.Request{Op: protocol.OpQuery, Keys: []protocol.Key{t.Key(key)}, Method: query}
 	response, err := t.Send(ctx, key, &request)
 	return response.Result, err
+}
+
+// QueryAll runs a query on the primary of every partition, and passes the results to decode. The table must be valid.
+func (t *Table) QueryAll(
+	ctx context.Context, query protocol.Method, decode func([]router.PartitionResult) error,
+) (err error) {
+	ctx, span := t.router.Tracer().StartCall(ctx, query.Name, t.name)
+	defer span.End(&err)
+	ctx, cancel := withDefaultTimeout(ctx, t.timeout)
+	defer cancel()
+	if !t.isVerified() {
+		if err := t.verifyOnAnyNode(ctx, ""); err != nil {
+			return err
+		}
+	}
+	request := protocol.Request{Op: protocol.OpQuery, Keys: []protocol.Key{t.Key("")}, Method: query}
+	results, err := t.router.ReadAll(ctx, &request)
+	if err != nil {
+		return err
+	}
+	return decode(results)
 }
 
 // WatchQuery waits for the answer to a Query that has returned ErrNoAnswer. It has no default timeout.

@@ -94,7 +94,7 @@ func (s *Service) admitRouting(in *incoming) (combiner.Routing, bool) {
 	request, routes := &in.Request, s.router.Cluster().Routes()
 	target := router.Shard{Partition: request.Partition, Count: request.PartitionCount}
 	switch {
-	case routes == nil || target != router.ShardOf(routes, request.Keys[0].Name):
+	case routes == nil || !fitsRoutes(request, routes):
 		in.refuse(protocol.StatusRedirect, "the number of partitions has changed")
 	case routes.Version() < request.TopologyVersion: // The caller may know of an epoch that fences later writes.
 		in.refuse(protocol.StatusRedirect, "node "+s.nodeID+" does not have the caller's topology yet")
@@ -102,6 +102,19 @@ func (s *Service) admitRouting(in *incoming) (combiner.Routing, bool) {
 		return combiner.Routing{Shard: target, TopologyVersion: routes.Version()}, true
 	}
 	return combiner.Routing{}, false
+}
+
+// fitsRoutes reports whether a valid request with one key assumes the current number of partitions, and names the
+// partition of its key. A query with an empty key may name any partition.
+func fitsRoutes(request *protocol.Request, routes router.Routes) bool {
+	key := request.Keys[0].Name
+	switch {
+	case request.PartitionCount != routes.PartitionCount():
+		return false
+	case request.Op == protocol.OpQuery && key == "":
+		return request.Partition < request.PartitionCount
+	}
+	return request.Partition == routes.Locate(key)
 }
 
 func (in *incoming) finishMethod(outcome combiner.Outcome) {

@@ -3,6 +3,7 @@ package snippets
 
 import (
 	"context"
+	"errors"
 	"testing"
 
 	"github.com/skshohagmiah/clusterkit"
@@ -35,6 +36,7 @@ var (
 	l          *Ledger
 	command    statemachine.Command[Deposit]
 	fee        int
+	stores     *statemachine.Set[*DistributedKV, Change, bool]
 	openKV     func(string) (*DistributedKV, error)
 	openLedger func(string) (statemachine.Machine[Deposit, Receipt], error)
 )
