@@ -19,6 +19,7 @@
 //   - A planned change suspends no node, except for one that its event has killed.
 //   - The event has had its effect. For example, a drained node has no replicas.
 //   - The replicas end equal, and a state machine applies no command twice.
+//   - A query of all partitions finds each acknowledged key exactly once, or fails.
 //   - No Write or Read runs on a store before its hook has promoted it.
 //   - A job or a lock has one holder, and its tokens rise. A failure that leaves a quorum interrupts none elsewhere.
 //   - With a quorum, all partitions accept calls again within recoveryLimit, and without an operator.

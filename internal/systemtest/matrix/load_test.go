@@ -82,6 +82,7 @@ func (l *load) launch() {
 	if !ok {
 		return
 	}
+	l.calls.Go(func() { _ = l.askAll(e) }) // It records its own failure.
 	l.calls.Go(func() {
 		if l.call(e, l.newKey()) != nil {
 			return

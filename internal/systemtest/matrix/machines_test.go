@@ -153,6 +153,7 @@ type anyTally interface {
 	statemachine.Machine[[]byte, int]
 	statemachine.Migrator
 	has(key string) bool
+	keys() []string
 }
 
 func declareMachines[M anyTally](p process, wrap func(*tally) M) app {
@@ -173,7 +174,8 @@ func declareMachines[M anyTally](p process, wrap func(*tally) M) app {
 				http.Error(w, err.Error(), http.StatusInternalServerError)
 			}
 		}))
-		return &machineStore{proposer: &set.Proposer, read: read, upgrade: set.Upgrade}
+		list := statemachine.NewQuery(set, "list", listKeys[M])
+		return &machineStore{proposer: &set.Proposer, read: read, list: list, upgrade: set.Upgrade}
 	}
 	a.entries = declare("entries")
 	if p.release != smallerRelease {
@@ -248,6 +250,7 @@ func (a *machinesApp) extraStore() store { return a.extra }
 type machineStore struct {
 	proposer *statemachine.Proposer[[]byte, int]
 	read     http.Handler
+	list     *statemachine.Query[struct{}, []string]
 	upgrade  func(context.Context) error
 }
 
