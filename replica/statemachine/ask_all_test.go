@@ -34,10 +34,18 @@ type listQuery = *statemachine.Query[listQuestion, []string]
 
 const errNeedsAskAll = replica.Error("the query is only for AskAll")
 
-// slowPruner takes its time in a split, so that queries meet states which have the keys of two partitions.
-type slowPruner struct{ *counters }
+// slowSplitter takes its time in a split, so that queries meet states which have the keys of two partitions.
+type slowSplitter struct{ *counters }
 
-func (m slowPruner) Prune(keep func(string) bool) error {
+func (m slowSplitter) Snapshot() func(string) error {
+	save := m.counters.Snapshot()
+	return func(dir string) error {
+		time.Sleep(200 * time.Millisecond)
+		return save(dir)
+	}
+}
+
+func (m slowSplitter) Prune(keep func(string) bool) error {
 	time.Sleep(200 * time.Millisecond)
 	return m.counters.Prune(keep)
 }
@@ -52,7 +60,7 @@ type listCluster struct {
 	beforeStart func(listQuery)
 }
 
-func listKeys(_ context.Context, m slowPruner, key string, question listQuestion) ([]string, error) {
+func listKeys(_ context.Context, m slowSplitter, key string, question listQuestion) ([]string, error) {
 	time.Sleep(question.Takes)
 	switch {
 	case key != "":
@@ -71,9 +79,9 @@ func newListCluster(t *testing.T, nodes int, adjust ...clustertest.Option) *list
 	c := &listCluster{t: t}
 	var proposer atomic.Pointer[statemachine.Proposer[add, int64]]
 	c.Cluster = clustertest.NewCluster(t, nodes, func(node *clusterkit.ClusterKit) listQuery {
-		set := statemachine.New(node, machineName, func(dir string) (slowPruner, error) {
+		set := statemachine.New(node, machineName, func(dir string) (slowSplitter, error) {
 			opened, err := new(faults).open(node.GetMyNodeID(), dir)
-			return slowPruner{opened}, err
+			return slowSplitter{opened}, err
 		})
 		proposer.Store(&set.Proposer)
 		query := statemachine.NewQuery(set, "list", listKeys)
