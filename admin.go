@@ -119,7 +119,7 @@ func (a Admin) ResetReplica(ctx context.Context, partitionID, nodeID string) err
 //
 // If every in-sync replica of a listed partition is damaged, nodeID must be its primary. That node
 // then deletes the keys that no running replica can repair, and the other replicas copy from it.
-// A state machine that has lost its state continues from what its directory holds, which may be nothing.
+// A state machine returns to its last saved state. It starts empty if that is missing or has no usable manifest.
 // If a machine has only stopped, the error is ErrConflict; see SkipCommand.
 func (a Admin) PromoteReplica(ctx context.Context, nodeID string, partitionIDs ...string) error {
 	return a.operator.PromoteReplica(ctx, nodeID, partitionIDs...)

@@ -230,8 +230,8 @@ func (*promoteCmd) Help() string {
 		"The command first shows the position of each replica. Where another running replica is newer than the " +
 		"node's, that one becomes the primary.\n\n" +
 		"If every replica of a partition is damaged, name its primary and the partition. The primary then " +
-		"permanently discards the keys that no running replica can repair. If a state machine has lost its " +
-		"state, it continues from what its directory holds, which may be nothing. For a machine that has stopped " +
+		"permanently discards the keys that no running replica can repair. A state machine returns to its last " +
+		"saved state, and starts empty if it has no usable one. For a machine that has stopped " +
 		`at a command, see "clusterkit machine skip".`
 }
 

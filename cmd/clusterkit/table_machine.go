@@ -101,8 +101,11 @@ func describeDiscard(r api.MachineReplica) string {
 	case r.FailedCommand != 0:
 		return fmt.Sprintf("cannot apply command %d: a promotion does not help, so fix the build, "+
 			`or see "clusterkit machine skip"`, r.FailedCommand)
+	case r.Phase == "copying" && r.Synced == 0:
+		return "has no usable saved state: a promotion discards the log, so expect the machine to start empty"
 	case r.Phase == "copying":
-		return "has no state that fits its log: a promotion discards the log, and keeps only what the directory holds"
+		return fmt.Sprintf("has no state that fits its log: a promotion discards the log, "+
+			"and continues from the state that was saved at command %d", r.Synced)
 	case r.Phase == "stopped":
 		return "has stopped, and no command is the cause: a promotion does not start it, so fix the build or the disk"
 	}

@@ -4,6 +4,8 @@ import (
 	"net/http"
 	"strings"
 	"testing"
+
+	"github.com/skshohagmiah/clusterkit/http/api"
 )
 
 // startMachineNode fakes a cluster whose state machine "ledger" has stopped on node-1, and is copied to node-2.
@@ -50,6 +52,14 @@ func TestCommands_ShowStateMachines(t *testing.T) {
 		wantContains(t, command, stdout+stderr, want...)
 		if command == "verify" && code != exitOK {
 			t.Errorf("a machine without a checksum gives the exit status %d", code)
+		}
+	}
+}
+
+func TestDescribeDiscard_SaysWhereTheMachineStarts(t *testing.T) {
+	for synced, want := range map[uint64]string{0: "start empty", 700: "saved at command 700"} {
+		if got := describeDiscard(api.MachineReplica{Phase: "copying", Synced: synced}); !strings.Contains(got, want) {
+			t.Errorf("got %q, want %q in it", got, want)
 		}
 	}
 }

@@ -2,9 +2,13 @@ package statemachine_test
 
 import (
 	"bytes"
+	"errors"
+	"fmt"
 	"math/rand/v2"
 	"os"
 	"path/filepath"
+	"regexp"
+	"strings"
 	"testing"
 
 	"github.com/skshohagmiah/clusterkit/internal/tablehost"
@@ -80,5 +84,76 @@ func TestPromote_KeepsACommandThatIsProposedRightAfterIt(t *testing.T) {
 		c.totals["alice"] = 0
 		c.add(0, "alice", 1)
 		c.check()
+	})
+}
+
+// Each case damages the only replica, reads the error of a command, and runs the promotion that it recommends.
+func TestPromote_DoesWhatTheErrorSays(t *testing.T) {
+	const oldTotal = 7
+	promoteCommand := regexp.MustCompile(`"clusterkit promote (\S+) (\S+)"`)
+	for name, test := range map[string]struct {
+		// damage changes the replica's directory. older is a copy of it that has oldTotal.
+		damage  func(dir, older string) error
+		promise string
+		total   int64
+	}{
+		"lost directory": {
+			damage:  func(dir, _ string) error { return os.RemoveAll(dir) },
+			promise: "starts the machine empty",
+		},
+		"damaged manifest": {
+			damage:  func(dir, _ string) error { return os.Truncate(filepath.Join(dir, "manifest.json"), 1) },
+			promise: "starts the machine empty",
+		},
+		"older directory": {
+			damage:  func(dir, older string) error { return errors.Join(os.RemoveAll(dir), os.Rename(older, dir)) },
+			promise: "continues from the state that was saved at command", total: oldTotal,
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			runEachKind(t, 1, 1, func(t *testing.T, c *cluster) {
+				c.add(0, "alice", oldTotal)
+				dir, older := c.machineFiles(0, "0")[0], c.DataDir(0)+".older"
+				c.stopAndStart(func() { c.succeed(os.CopyFS(older, os.DirFS(dir))) })
+				c.add(0, "alice", 1)
+				c.awaitTrims()
+				c.stopAndStart(func() { c.succeed(test.damage(dir, older)) })
+
+				_, err := c.App(0).Propose(t.Context(), "alice", add{})
+				command := promoteCommand.FindStringSubmatch(fmt.Sprint(err))
+				if command == nil {
+					t.Fatalf("the error recommends no promotion: %v", err)
+				}
+				c.wantText("the error", err.Error(), test.promise)
+				c.awaitAdvice("if it has lost its state, clusterkit promote starts it empty")
+				c.succeed(c.Node(0).Admin().PromoteReplica(t.Context(), command[1], command[2]))
+
+				clear(c.totals)
+				c.totals["alice"] = test.total
+				c.add(0, "alice", 1)
+				c.check()
+			})
+		})
+	}
+}
+
+func TestPromote_DoesWhatHealthSaysAboutADamagedLog(t *testing.T) {
+	runCustom(t, 1, 1, inMemory.with(), func(_ *testing.T, c *cluster) {
+		const savedTotal = 7
+		c.add(0, "alice", savedTotal)
+		c.stopAndStart(func() {})
+		c.damageLog(0)
+		c.awaitAdvice("returns to its last saved state")
+		c.promote("alice")
+		c.totals["alice"] = savedTotal
+		c.add(0, "alice", 1)
+		c.check()
+	})
+}
+
+func (c *cluster) awaitAdvice(text string) {
+	c.t.Helper()
+	c.await("health says: "+text, func() bool {
+		return strings.Contains(fmt.Sprint(c.Node(0).Health().Problems), text)
 	})
 }

@@ -140,6 +140,9 @@ func serviceProblems(t *topology.Topology, seen Observations) (problems []public
 		}
 		if record.Kind == public.ProblemMachineStopped && slices.ContainsFunc(t.Partitions, failsCalls) {
 			problem.Severity = public.SeverityCritical
+			if record.Command == 0 {
+				problem.Advice += "; if it has lost its state, clusterkit promote starts it empty: try --dry-run first"
+			}
 		}
 		problems = append(problems, problem)
 	}

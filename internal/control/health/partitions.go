@@ -139,7 +139,8 @@ func unreliableData(t *topology.Topology) (problems []public.Problem) {
 			Subject: public.Subject{Partitions: broken},
 			Message: "no in-sync replica of " + nameSome(broken) + " is intact, so reads of damaged keys fail",
 			Advice: "start any node that is down, and delete no data; if this lasts, accept the " +
-				"loss with clusterkit promote PRIMARY PARTITION, and restore lost data from a backup",
+				"loss with clusterkit promote PRIMARY PARTITION, and restore lost data from a backup " +
+				"(a state machine returns to its last saved state, or starts empty without one)",
 		})
 	}
 	if len(differing) > 0 {

@@ -176,8 +176,8 @@ func (l *leader) adviceLocked(p *topology.Partition) string {
 	r := l.replica
 	switch f := r.faultLocked(); {
 	case r.phase == PhaseCopying:
-		return fmt.Sprintf(`repair the cause, or continue from what its directory has with "clusterkit promote %s %s"`,
-			p.Primary, p.ID)
+		return fmt.Sprintf(`repair the cause, or run "clusterkit promote %s %s", which discards the log and %s`,
+			p.Primary, p.ID, r.state.DescribeRestart(r.machine.Syncs))
 	case f != nil && f.index != 0:
 		return fmt.Sprintf(`deploy a build that can apply the command, or run "clusterkit machine skip %s %s %d"`,
 			r.machine.record.Name, p.ID, f.index)

@@ -57,6 +57,18 @@ type State struct {
 // Version returns the application's version of the state. A new state has version 1.
 func (s State) Version() int { return 1 + s.Upgrades }
 
+// DescribeRestart tells an operator what a restart from the state does, if no log follows it. The zero State stands for
+// a directory without a usable manifest. syncs means that the machine writes to its directory by itself.
+func (s State) DescribeRestart(syncs bool) string {
+	switch {
+	case s.Index != 0:
+		return fmt.Sprintf("continues from the state that was saved at command %d", s.Index)
+	case syncs && s.Partitions != 0:
+		return "may start the machine empty, because it has never synced: then restore a backup"
+	}
+	return "starts the machine empty, because it has no usable saved state: then restore a backup"
+}
+
 // File is a regular file or a directory.
 type File struct {
 	// Path is relative, and has forward slashes.
