@@ -32,7 +32,8 @@ var (
 )
 
 // Errors about the outcome of an operation. Test for them with errors.Is. Packages client and
-// replica use the same values for ErrUnavailable and ErrUnknown.
+// replica use the same values for ErrUnavailable and ErrUnknown. An error that matches ErrUnknown
+// matches none of the others, and neither ErrStopped nor ErrNotReady.
 var (
 	// ErrInvalid means that an argument is invalid. The operation had no effect.
 	ErrInvalid = topology.ErrInvalid

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/skshohagmiah/clusterkit"
+	"github.com/skshohagmiah/clusterkit/internal/outcome"
 	"github.com/skshohagmiah/clusterkit/internal/tablehost"
 	"github.com/skshohagmiah/clusterkit/internal/transport/pool"
 	"github.com/skshohagmiah/clusterkit/internal/transport/streams"
@@ -284,10 +285,10 @@ func (s *service) invalidate(ctx context.Context, key string) error {
 		}
 		if errors.Is(err, streams.ErrNoListener) {
 			// That node has no entries, but it cannot confirm that it is still the owner.
-			return fmt.Errorf("%w: %w: declare the cache on every node", clusterkit.ErrUnavailable, err)
+			return outcome.Wrap(clusterkit.ErrUnavailable, fmt.Errorf("%w: declare the cache on every node", err))
 		}
 		if !wakeup.Sleep(ctx, wakeup.Backoff(failures, minRetryDelay, maxRetryDelay)) {
-			return fmt.Errorf("%w: %v (%w): repeat the call", clusterkit.ErrUnavailable, err, ctx.Err())
+			return outcome.Wrap(clusterkit.ErrUnavailable, fmt.Errorf("%v (%w): repeat the call", err, ctx.Err()))
 		}
 	}
 	return s.tasks.Err()

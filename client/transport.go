@@ -8,6 +8,7 @@ import (
 	"net/http"
 	"time"
 
+	"github.com/skshohagmiah/clusterkit/internal/outcome"
 	"github.com/skshohagmiah/clusterkit/internal/transport/keyed"
 	"github.com/skshohagmiah/clusterkit/internal/util/wakeup"
 	"github.com/skshohagmiah/clusterkit/ring"
@@ -68,9 +69,9 @@ func (t *transport) RoundTrip(original *http.Request) (*http.Response, error) {
 	}
 	call.body.close()
 	if call.mayHaveRun || original.Response != nil { // A redirect comes from a handler that has run.
-		return nil, fmt.Errorf("%w: %w", ErrUnknown, err)
+		return nil, outcome.Wrap(ErrUnknown, err)
 	}
-	return nil, fmt.Errorf("%w: %w", ErrUnavailable, err)
+	return nil, outcome.Wrap(ErrUnavailable, err)
 }
 
 // delivery holds the state of one request across its attempts.

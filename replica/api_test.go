@@ -498,6 +498,7 @@ func TestSetMany_SucceedsForReachablePrimaries(t *testing.T) {
 			if len(failed) != 1 || !errors.Is(failed[unreachable], ErrUnavailable) {
 				l.T.Errorf("without node %d, SetMany returned %v", cut, err)
 			}
+			wantError(l.T, err, ErrUnknown) // ErrUnavailable would deny that the other key is stored.
 			got, err := a.numbers.GetMany(l.timeout(time.Second), reachable, unreachable)
 			if !maps.Equal(got, map[string]int{reachable: cut}) || !errors.Is(err, ErrUnavailable) {
 				l.T.Errorf("without node %d, GetMany returned %v, %v", cut, got, err)

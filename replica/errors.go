@@ -10,6 +10,9 @@ type Error = tableerr.Error
 
 // Errors about the outcome of a call. Test for them with errors.Is. They come together with their cause,
 // such as context.DeadlineExceeded, ErrTooFewReplicas or ErrDenied.
+//
+// An error has one outcome. If it matches ErrUnknown, it matches neither ErrAlreadyApplied nor an error that means
+// that the call had no effect, such as ErrTableDropped or clusterkit.ErrStopped. Only its text names such a cause.
 var (
 	// ErrUnavailable means that the call had no effect, and may succeed later.
 	// It is the same value as clusterkit.ErrUnavailable.
@@ -84,5 +87,8 @@ const (
 )
 
 // KeyErrors is the error of a call that concerns many keys. It is a map[string]error with the error of each key
-// that failed. The other keys have succeeded. Use errors.As to get it; errors.Is matches any of its errors.
+// that failed. The other keys have succeeded. Use errors.As to get it.
+//
+// errors.Is describes the whole call. A write that has changed some keys, or may have, matches ErrUnknown and the
+// causes of its failures. Any other call matches the errors of all its keys.
 type KeyErrors = tableerr.KeyErrors

@@ -148,3 +148,24 @@ func ExampleTable_SetMany() {
 	fmt.Println(prices.GetMany(ctx, "tea", "milk", "coffee"))
 	// Output: map[milk:2 tea:4] <nil>
 }
+
+// The error of a batch describes the whole call, and KeyErrors has the outcome of each key that failed.
+func ExampleKeyErrors() {
+	node, cleanUp := newExampleNode()
+	defer cleanUp()
+	files := replica.New[[]byte](node, "files", replica.Options{})
+	exitOnError(node.Start())
+
+	err := files.SetMany(context.Background(), map[string][]byte{
+		"note": []byte("buy tea"),
+		"film": make([]byte, replica.MaxValueBytes+1),
+	})
+	fmt.Println("some keys may be stored:", errors.Is(err, replica.ErrUnknown))
+	failed, _ := errors.AsType[replica.KeyErrors](err)
+	for key, err := range failed {
+		fmt.Println(key, "is too large:", errors.Is(err, replica.ErrTooLarge))
+	}
+	// Output:
+	// some keys may be stored: true
+	// film is too large: true
+}

@@ -37,7 +37,7 @@ import (
 // # Fencing
 //
 // The node cancels ctx when it loses the partition or its lease, or when it stops. A write to any table with
-// ctx then fails with [ErrFenced]. If the error is also [ErrUnknown], a write in flight may have succeeded.
+// ctx then fails with [ErrFenced]. A write in flight may have succeeded, and fails with [ErrUnknown] instead.
 //
 // A paused or disconnected node notices the loss late, so its call may overlap with one on the new primary.
 // Therefore each write with ctx, or with a context derived from it, carries the partition's epoch. The

@@ -82,7 +82,7 @@ func (t *Table[V]) Keys(ctx context.Context, prefix string, options ...ScanOptio
 
 // DeletePrefix deletes the keys that [Table.Keys] finds for the prefix, and returns their number. An empty prefix
 // deletes all keys. It is not atomic: a key that is written during the call may remain. After an error, which
-// may be a [KeyErrors], the number counts the keys that are known to be deleted, and the call may be repeated.
+// may have a [KeyErrors], the number counts the keys that are known to be deleted, and the call may be repeated.
 // Options.Timeout applies to each batch of keys. A role must be allowed to write the whole prefix.
 func (t *Table[V]) DeletePrefix(ctx context.Context, prefix string) (deleted int, err error) {
 	deleted, _, err = t.raw.DeleteRange(ctx, protocol.Range{Prefix: prefix})

@@ -214,7 +214,7 @@ func (t *Table[V]) Delete(ctx context.Context, key string, options ...WriteOptio
 }
 
 // SetMany stores many values. It sends them to all partitions concurrently, so it is much faster than
-// calling Set for each. It is not atomic: if the error is a [KeyErrors], the keys that it does not list were
+// calling Set for each. It is not atomic: if the error has a [KeyErrors], the keys that it does not list were
 // stored. If the caller's role denies one key, all keys fail. The only option that applies is WithTTL.
 func (t *Table[V]) SetMany(ctx context.Context, values map[string]V, options ...WriteOption) error {
 	return rawtable.SetMany(ctx, t.raw, values, collectWriteOptions(options), t.values.Codec.Encode)

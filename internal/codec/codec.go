@@ -19,6 +19,7 @@ import (
 	"google.golang.org/protobuf/encoding/protojson"
 	"google.golang.org/protobuf/proto"
 
+	"github.com/skshohagmiah/clusterkit/internal/outcome"
 	"github.com/skshohagmiah/clusterkit/internal/util/guard"
 )
 
@@ -27,9 +28,9 @@ const MaxJSONValueBytes = 1 << 20
 
 var (
 	// ErrType means that a type or a value would not come back equal from storage.
-	ErrType = errors.New("value cannot be stored without loss")
+	ErrType = outcome.Mark(outcome.ErrNoEffect, errors.New("value cannot be stored without loss"))
 	// ErrTypeMismatch means that this program cannot read or rewrite a stored value without loss.
-	ErrTypeMismatch = errors.New("stored value does not match the table's type")
+	ErrTypeMismatch = outcome.Mark(outcome.ErrNoEffect, errors.New("stored value does not match the table's type"))
 	// ErrNoJSON means that JSON cannot represent a stored value. It is not the client's fault.
 	ErrNoJSON = errors.New("JSON cannot represent the stored value")
 	// ErrInvalidJSON means that a request body is not the JSON form of the table's type.

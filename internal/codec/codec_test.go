@@ -115,11 +115,11 @@ func (*panicky) UnmarshalBinary([]byte) error  { panic("bug") }
 func TestEncode_RefusesValuesThatChange(t *testing.T) {
 	type key struct{ At time.Time }
 	for name, got := range map[string]string{
-		"pointer to nil slice": outcome(t, nil, new([]int)),
-		"time inside a key":    outcome(t, nil, map[key]int{{time.Now()}: 1}),
-		"panic":                outcome(t, nil, panicky{}),
-		"nil message":          outcome[*durationpb.Duration](t, nil, nil),
-		"custom codec":         outcome(t, customCodec{}, struct{ n int }{1}),
+		"pointer to nil slice": verdict(t, nil, new([]int)),
+		"time inside a key":    verdict(t, nil, map[key]int{{time.Now()}: 1}),
+		"panic":                verdict(t, nil, panicky{}),
+		"nil message":          verdict[*durationpb.Duration](t, nil, nil),
+		"custom codec":         verdict(t, customCodec{}, struct{ n int }{1}),
 	} {
 		if got != "write refused" {
 			t.Errorf("%s: %s, want write refused", name, got)

@@ -54,8 +54,8 @@ type point struct{ X, Y int }
 
 type link struct{ Next *link }
 
-// outcome describes what a codec does with v. It compares by a printed form, not by difference.
-func outcome[V any](t *testing.T, c Codec, v V) string {
+// verdict describes what a codec does with v. It compares by a printed form, not by difference.
+func verdict[V any](t *testing.T, c Codec, v V) string {
 	t.Helper()
 	typed, err := For[V](c)
 	if err != nil {
@@ -101,12 +101,12 @@ func httpOutcome[V any](t *testing.T, v V) string {
 
 func row[V any](t *testing.T, name string, v V) string {
 	t.Helper()
-	byDefault := outcome(t, nil, v)
+	byDefault := verdict(t, nil, v)
 	overHTTP := ""
 	if byDefault == "equal" {
 		overHTTP = httpOutcome(t, v)
 	}
-	return fmt.Sprintf("| %s | %s | %s | %s |\n", name, byDefault, outcome(t, JSON, v), overHTTP)
+	return fmt.Sprintf("| %s | %s | %s | %s |\n", name, byDefault, verdict(t, JSON, v), overHTTP)
 }
 
 func TestCodecs_KeepOrRefuseCommonTypes(t *testing.T) {
@@ -161,7 +161,7 @@ func TestCodecs_KeepOrRefuseCommonTypes(t *testing.T) {
 		row(t, "struct that embeds two types with marshalers", seen{address, newYear}) +
 		row(t, "value with more than 1,000 levels", nest(1001, prepend)) +
 		fmt.Sprintf("| field tagged `json:\"-\" cbor:\"Hash\"` | %s | not stored | %s |\n",
-			outcome(t, nil, hidden{"x"}), httpOutcome(t, hidden{"x"}))
+			verdict(t, nil, hidden{"x"}), httpOutcome(t, hidden{"x"}))
 
 	golden.Check(t, "testdata/types.golden", []byte(table))
 }

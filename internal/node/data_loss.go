@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 
+	"github.com/skshohagmiah/clusterkit/internal/control/fsm"
 	"github.com/skshohagmiah/clusterkit/internal/control/topology"
 	"github.com/skshohagmiah/clusterkit/internal/util/wakeup"
 	"github.com/skshohagmiah/clusterkit/raftstore"
@@ -39,7 +40,7 @@ func (n *Node) ReportDataLoss(ctx context.Context) error {
 		}
 	}
 	if err != nil {
-		return fmt.Errorf("%w: the loss of data is not committed yet: report it again: %w", topology.ErrUnknown, err)
+		return fsm.OutcomeUnknown.Errorf("the loss of data is not committed yet: report it again: %w", err)
 	}
 	return nil
 }

@@ -9,6 +9,7 @@ import (
 
 	"github.com/skshohagmiah/clusterkit/internal/control/fsm"
 	"github.com/skshohagmiah/clusterkit/internal/control/topology"
+	"github.com/skshohagmiah/clusterkit/internal/outcome"
 	"github.com/skshohagmiah/clusterkit/internal/transport/timelimit"
 	"github.com/skshohagmiah/clusterkit/internal/util/wakeup"
 )
@@ -74,9 +75,9 @@ func (m *member) proposeWithin(ctx context.Context, first time.Duration, cmds ..
 			err = specificErr
 		}
 		if unknownErr != nil {
-			return result, fmt.Errorf("%w: %w: %v; last: %v", topology.ErrUnknown, ctx.Err(), unknownErr, err)
+			return result, outcome.Wrap(topology.ErrUnknown, fmt.Errorf("%w: %v; last: %v", ctx.Err(), unknownErr, err))
 		}
-		return result, fmt.Errorf("%w: %w: %v", topology.ErrUnavailable, ctx.Err(), err)
+		return result, outcome.Wrap(topology.ErrUnavailable, fmt.Errorf("%w: %v", ctx.Err(), err))
 	}
 }
 

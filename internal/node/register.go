@@ -14,6 +14,7 @@ import (
 	"github.com/skshohagmiah/clusterkit/internal/control/fsm"
 	"github.com/skshohagmiah/clusterkit/internal/control/membership"
 	"github.com/skshohagmiah/clusterkit/internal/control/topology"
+	"github.com/skshohagmiah/clusterkit/internal/outcome"
 	"github.com/skshohagmiah/clusterkit/internal/util/wakeup"
 )
 
@@ -145,7 +146,7 @@ func (r *registration) submit(ctx context.Context) error {
 	}
 	// A node with a stalled log cannot hold a lease. It would fail again immediately, and count as flapping.
 	if err := m.store.StorageErr(); err != nil {
-		return fmt.Errorf("%w: %w", topology.ErrUnavailable, err)
+		return outcome.Wrap(topology.ErrUnavailable, err)
 	}
 	ctx, cancel := context.WithTimeout(ctx, r.registrar.Timeout())
 	r.refreshLeaveRequest()

@@ -99,7 +99,7 @@ var layers = []layer{
 		"rebalance/placement  rebalance/primaries  replica/lock/internal/queue",
 		"internal/control/admission  internal/control/membership  internal/control/quiesce",
 		"internal/control/fsm",
-		"internal/control/topology  http/api",
+		"internal/control/topology  internal/outcome  http/api",
 		"topology  ring  ring/hashring",
 		"internal/version  internal/util/textcheck",
 	}},

@@ -102,13 +102,8 @@ func TestImports_OnlyReplicaLinksPebble(t *testing.T) {
 // so that they can wait for their goroutines. The test checks only the keyword.
 func TestGoStatements_OnlyInNode(t *testing.T) {
 	t.Parallel()
-	const listFiles = `{{range .GoFiles}}{{$.Dir}}/{{.}}{{"\n"}}{{end}}`
-	out, err := exec.Command("go", "list", "-f", listFiles, "./...").Output()
-	if err != nil {
-		t.Fatalf("go list: %v", err)
-	}
 	fset := token.NewFileSet()
-	for path := range strings.SplitSeq(strings.TrimSpace(string(out)), "\n") {
+	for _, path := range listGoFiles(t) {
 		if strings.HasSuffix(filepath.Dir(path), filepath.Join("internal", "node")) {
 			continue
 		}
@@ -122,6 +117,17 @@ func TestGoStatements_OnlyInNode(t *testing.T) {
 			}
 		}
 	}
+}
+
+// listGoFiles returns the paths of the source files of the root module, without tests.
+func listGoFiles(t *testing.T) []string {
+	t.Helper()
+	const listFiles = `{{range .GoFiles}}{{$.Dir}}/{{.}}{{"\n"}}{{end}}`
+	out, err := exec.Command("go", "list", "-f", listFiles, "./...").Output()
+	if err != nil {
+		t.Fatalf("go list: %v", err)
+	}
+	return strings.Split(strings.TrimSpace(string(out)), "\n")
 }
 
 // maxMethods limits the methods of one type. Each method can change every field, so a reader of a larger type cannot

@@ -7,6 +7,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/skshohagmiah/clusterkit/internal/outcome"
 	"github.com/skshohagmiah/clusterkit/internal/util/wakeup"
 	"github.com/skshohagmiah/clusterkit/replica/lock/internal/queue"
 )
@@ -83,7 +84,7 @@ func (h *Held) Unlock(ctx context.Context) error {
 	h.cancel(nil)
 	var lost error
 	if cause := context.Cause(h.ctx); errors.Is(cause, ErrLost) {
-		lost = cause
+		lost = outcome.Mark(ErrLost, cause) // The outcome of a failed renewal is not that of the release.
 	}
 	if h.ticket.removed.Load() {
 		return lost

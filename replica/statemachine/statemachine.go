@@ -160,7 +160,7 @@ func Dial[C, R any](c *client.Client, name string, options ...Option) (*Proposer
 //
 //   - ErrUnavailable means that the command has no effect. It may come with ErrOverloaded if Apply is too slow, or with
 //     ErrStopped if the machine has stopped on all replicas.
-//   - ErrFull means that a disk is full, and that the command has no effect. See WithFreesSpace.
+//   - ErrFull means that a disk is full. It comes with ErrUnavailable or ErrUnknown. See WithFreesSpace.
 //   - ErrUnknown means that the command may take effect, now or later. See WithIdempotencyKey.
 //   - ErrAlreadyApplied means that it has taken effect, and that its result is gone or cannot be encoded.
 //   - ErrTypeMismatch and ErrUnknownTable mean that the primary runs a build without this command or this machine.

@@ -6,6 +6,7 @@ import (
 	"slices"
 
 	"github.com/skshohagmiah/clusterkit/internal/control/topology"
+	"github.com/skshohagmiah/clusterkit/internal/outcome"
 )
 
 // NotLeaderError reports that a request reached a node that is not the Raft leader. It matches
@@ -85,16 +86,10 @@ func (k OutcomeKind) Err() error {
 	return nil
 }
 
-// Errorf returns an error that matches k.Err(). Its message is only the formatted text, without the text of k.Err().
+// Errorf returns an error that matches k.Err(), and no other outcome. Its message is only the formatted text.
 func (k OutcomeKind) Errorf(format string, args ...any) error {
-	return &kindError{kind: k.Err(), message: fmt.Errorf(format, args...)}
+	return outcome.Mark(k.Err(), fmt.Errorf(format, args...))
 }
-
-// kindError has the text of message, and matches both kind and message in errors.Is.
-type kindError struct{ kind, message error }
-
-func (e *kindError) Error() string   { return e.message.Error() }
-func (e *kindError) Unwrap() []error { return []error{e.kind, e.message} }
 
 // Outcome is the result of one command.
 type Outcome struct {

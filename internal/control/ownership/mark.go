@@ -81,8 +81,7 @@ func (m *Manager) takeOut(ctx context.Context, token Token, missed *topology.Rep
 	ctx, cancel := context.WithTimeout(ctx, removalTimeout)
 	defer cancel()
 	if err = m.WaitUntil(ctx, isDecided); err != nil && ctx.Err() != nil {
-		return fmt.Errorf("%w: this node has not applied the removal of %s yet: %w",
-			topology.ErrUnavailable, missed.Node, err)
+		return fsm.OutcomeUnavailable.Errorf("this node has not applied the removal of %s yet: %w", missed.Node, err)
 	}
 	return err
 }

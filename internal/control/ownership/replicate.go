@@ -46,7 +46,7 @@ func (m *Manager) Replicate(ctx context.Context, token Token, send SendFunc) err
 		err = r.run(ctx, send)
 	}
 	if err = cmp.Or(err, m.view.Load().checkMinimum(ctx, token.Partition)); err != nil {
-		return &partialWriteError{cause: err}
+		return partialWriteError(err)
 	}
 	return nil
 }

@@ -4,10 +4,10 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"strings"
 	"time"
 
 	"github.com/skshohagmiah/clusterkit/internal/control/topology"
+	"github.com/skshohagmiah/clusterkit/internal/outcome"
 	public "github.com/skshohagmiah/clusterkit/topology"
 )
 
@@ -73,8 +73,8 @@ func (m *Manager) tryWrite(
 	abandoned := !m.writes.End(inFlight) // DrainWrites timed out and let a handover proceed.
 	if err == nil && (!stillPrimary || abandoned) {
 		err = fmt.Errorf("%w: this node lost %s during the write: retry the write", topology.ErrUnknown, p.ID)
-	} else if err != nil && (deniesEffect(err) || errors.Is(context.Cause(writeCtx), topology.ErrNotPrimary)) {
-		err = &partialWriteError{cause: err}
+	} else if err != nil && (outcome.IsCertain(err) || errors.Is(context.Cause(writeCtx), topology.ErrNotPrimary)) {
+		err = partialWriteError(err)
 	}
 	return true, err
 }
@@ -97,28 +97,9 @@ func (v *view) checkMinimum(ctx context.Context, partition int) error {
 		topology.ErrUnavailable, p.ID, t.MinInSyncReplicas(p))
 }
 
-// deniesEffect reports whether err promises that an operation had no effect.
-func deniesEffect(err error) bool {
-	return errors.Is(err, topology.ErrUnavailable) || errors.Is(err, topology.ErrNotPrimary) ||
-		errors.Is(err, topology.ErrConflict) || errors.Is(err, topology.ErrInvalid)
-}
-
-// partialWriteError is the error of a write function whose earlier steps may have taken effect. It matches ErrUnknown,
-// and everything in cause that does not deny an effect. It has no Unwrap method, which would expose the denials.
-type partialWriteError struct{ cause error }
-
-func (e *partialWriteError) Error() string {
-	step := strings.ReplaceAll(e.cause.Error(), topology.ErrUnavailable.Error(), "unavailable")
-	return fmt.Sprintf("%v: the write had begun when one of its steps failed: %s", topology.ErrUnknown, step)
-}
-
-func (e *partialWriteError) Is(target error) bool {
-	return target == topology.ErrUnknown || (!deniesEffect(target) && errors.Is(e.cause, target))
-}
-
-func (e *partialWriteError) As(target any) bool {
-	_, isRedirect := target.(**topology.NotPrimaryError)
-	return !isRedirect && errors.As(e.cause, target)
+// partialWriteError returns the error of a write function whose earlier steps may have taken effect.
+func partialWriteError(cause error) error {
+	return outcome.Wrap(topology.ErrUnknown, fmt.Errorf("the write had begun when one of its steps failed: %w", cause))
 }
 
 // awaitEndOfGap waits while a short lease is late. A renewal proves that no other node has owned this node's partitions

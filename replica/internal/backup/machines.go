@@ -8,6 +8,7 @@ import (
 
 	"github.com/skshohagmiah/clusterkit/internal/control/fsm"
 	"github.com/skshohagmiah/clusterkit/internal/control/topology"
+	"github.com/skshohagmiah/clusterkit/internal/outcome"
 	"github.com/skshohagmiah/clusterkit/internal/tablebackup"
 	"github.com/skshohagmiah/clusterkit/internal/util/wakeup"
 	"github.com/skshohagmiah/clusterkit/replica/internal/protocol"
@@ -83,7 +84,7 @@ func (m *Manager) tryMachines(ctx context.Context, id string) error {
 		case waitCtx.Err() != nil:
 			return fmt.Errorf("%w: %s", topology.ErrUnavailable, tablebackup.StillOpening)
 		case failures == maxTrialFailures || !wakeup.Sleep(ctx, unsealRetryInterval):
-			return fmt.Errorf("%w: check the restored state machines: %w", topology.ErrUnavailable, err)
+			return outcome.Wrap(topology.ErrUnavailable, fmt.Errorf("check the restored state machines: %w", err))
 		}
 	}
 }

@@ -47,7 +47,7 @@ func (m *Manager) askPrimary(ctx context.Context, p *topology.Partition, request
 	var outcome fsm.Outcome
 	node := cmp.Or(p.Primary, m.host.ID())
 	if err := m.ask(ctx, node, request, &outcome); err != nil {
-		return fmt.Errorf("%w: node %s has not answered (%w): try again", topology.ErrUnknown, node, err)
+		return fsm.OutcomeUnknown.Errorf("node %s has not answered (%w): try again", node, err)
 	}
 	if outcome.Kind.Err() == nil {
 		return nil

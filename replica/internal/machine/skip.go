@@ -10,6 +10,7 @@ import (
 	"sync"
 	"sync/atomic"
 
+	"github.com/skshohagmiah/clusterkit/internal/control/fsm"
 	"github.com/skshohagmiah/clusterkit/internal/control/topology"
 	"github.com/skshohagmiah/clusterkit/internal/util/guard"
 	"github.com/skshohagmiah/clusterkit/replica/internal/format"
@@ -222,8 +223,8 @@ func (s *skipper) collectTestimonies(
 	for _, node := range sources(t, r.partition, self) {
 		var answer testimony
 		if err := r.manager.ask(ctx, node, request, &answer); err != nil {
-			return nil, fmt.Errorf("%w: node %s does not say whether it has applied the command (%w): try again",
-				topology.ErrUnavailable, node, err)
+			return nil, fsm.OutcomeUnavailable.Errorf(
+				"node %s does not say whether it has applied the command (%w): try again", node, err)
 		}
 		testimonies[node] = answer
 	}

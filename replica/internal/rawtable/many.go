@@ -44,7 +44,7 @@ func SetMany[V any](
 	}
 	batch.Verify = t.verifyMutations(mutations)
 	batch.WriteMutations(ctx, mutations)
-	return batch.Err()
+	return tableerr.AfterChanges(len(values)-batch.Failed(), batch.Err())
 }
 
 // GetMany returns the values of the keys that exist. It calls decode concurrently. An error there fails only its key.
@@ -127,7 +127,7 @@ func (t *Table) DeleteRange(ctx context.Context, keys protocol.Range) (deleted i
 	keys.KeysOnly = true
 	for record, err := range t.Scan(ctx, keys) {
 		if err != nil {
-			return deleted, lastKey, err
+			return deleted, lastKey, tableerr.AfterChanges(deleted, err)
 		}
 		lastKey = record.Name
 		pending = append(pending, protocol.Mutation{Key: t.Key(lastKey), Delete: true})
@@ -136,9 +136,9 @@ func (t *Table) DeleteRange(ctx context.Context, keys protocol.Range) (deleted i
 			continue
 		}
 		if err := flush(); err != nil {
-			return deleted, lastKey, err
+			return deleted, lastKey, tableerr.AfterChanges(deleted, err)
 		}
 	}
 	err = flush()
-	return deleted, lastKey, err
+	return deleted, lastKey, tableerr.AfterChanges(deleted, err)
 }

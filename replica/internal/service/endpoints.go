@@ -11,6 +11,7 @@ import (
 
 	"github.com/skshohagmiah/clusterkit/http/api"
 	"github.com/skshohagmiah/clusterkit/internal/httpjson"
+	"github.com/skshohagmiah/clusterkit/internal/outcome"
 	"github.com/skshohagmiah/clusterkit/internal/tablehost"
 	"github.com/skshohagmiah/clusterkit/replica/internal/engine"
 	"github.com/skshohagmiah/clusterkit/replica/internal/kv"
@@ -123,7 +124,7 @@ func (s *Service) CountKeys(ctx context.Context, table string) (map[int]int, err
 			err = fmt.Errorf("%w: %w", tableerr.ErrDamaged, err)
 		}
 		if err != nil {
-			return nil, fmt.Errorf("%w: count the keys of table %q: %w", tableerr.ErrUnavailable, table, err)
+			return nil, outcome.Wrap(tableerr.ErrUnavailable, fmt.Errorf("count the keys of table %q: %w", table, err))
 		}
 		counts[partition] = count
 	}

@@ -15,6 +15,7 @@ import (
 
 	"github.com/skshohagmiah/clusterkit/http/api"
 	"github.com/skshohagmiah/clusterkit/internal/control/topology"
+	"github.com/skshohagmiah/clusterkit/internal/outcome"
 	"github.com/skshohagmiah/clusterkit/internal/tablehost"
 	"github.com/skshohagmiah/clusterkit/internal/transport/jsonstream"
 	"github.com/skshohagmiah/clusterkit/internal/util/tasks"
@@ -147,7 +148,7 @@ func (r *Reporter) interruption(ctx context.Context) error {
 		return fmt.Errorf("%w: node %s has stopped", tableerr.ErrUnavailable, r.host.ID())
 	}
 	if ctx.Err() != nil {
-		return fmt.Errorf("%w: %w", tableerr.ErrUnavailable, ctx.Err())
+		return outcome.Wrap(tableerr.ErrUnavailable, ctx.Err())
 	}
 	return nil
 }

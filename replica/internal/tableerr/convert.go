@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"slices"
 
+	"github.com/skshohagmiah/clusterkit/internal/outcome"
 	"github.com/skshohagmiah/clusterkit/internal/util/guard"
 	"github.com/skshohagmiah/clusterkit/replica/internal/protocol"
 )
@@ -62,9 +63,18 @@ func FromStatus(status protocol.Status, message string) error {
 // Outcome returns the error of a call that has given up. It wraps the cause in ErrUnknown or in ErrUnavailable.
 func Outcome(mayHaveApplied bool, cause error) error {
 	if mayHaveApplied {
-		return fmt.Errorf("%w: %w", ErrUnknown, cause)
+		return outcome.Wrap(ErrUnknown, cause)
 	}
-	return fmt.Errorf("%w: %w", ErrUnavailable, cause)
+	return outcome.Wrap(ErrUnavailable, cause)
+}
+
+// AfterChanges returns the error of a call that is not atomic, and has changed a number of keys. Once it has changed
+// one, the error must not deny an effect. It returns nil if err is nil.
+func AfterChanges(changed int, err error) error {
+	if err == nil || changed == 0 {
+		return err
+	}
+	return Outcome(true, fmt.Errorf("at least %d keys were changed: %w", changed, err))
 }
 
 // Cause is context.Cause for the error of a call. It keeps only the text of a cause that would claim an
@@ -86,7 +96,7 @@ func withoutOutcome(ctx context.Context, cause error) error {
 		return ctx.Err()
 	}
 	_, isConstant := errors.AsType[Error](cause)
-	isOutcome := func(outcome error) bool { return errors.Is(cause, outcome) }
+	isOutcome := func(target error) bool { return errors.Is(cause, target) }
 	outcomes := []error{ErrUnavailable, ErrUnknown, ErrInvalid, ErrDenied, ErrType, ErrTypeMismatch}
 	if cause == ErrFenced || (!isConstant && !slices.ContainsFunc(outcomes, isOutcome)) {
 		return cause

@@ -10,6 +10,7 @@ import (
 
 	"github.com/skshohagmiah/clusterkit/internal/auth/access"
 	"github.com/skshohagmiah/clusterkit/internal/codec"
+	"github.com/skshohagmiah/clusterkit/internal/outcome"
 	"github.com/skshohagmiah/clusterkit/internal/version"
 	"github.com/skshohagmiah/clusterkit/topology"
 )
@@ -19,8 +20,20 @@ type Error string
 
 func (e Error) Error() string { return string(e) }
 
-// Is makes ErrTableDropped match ErrUnknownTable.
-func (e Error) Is(target error) bool { return e == ErrTableDropped && target == ErrUnknownTable }
+// Is makes ErrTableDropped match ErrUnknownTable, and tells which errors promise an outcome.
+func (e Error) Is(target error) bool {
+	switch e {
+	case ErrAlreadyApplied:
+		return target == outcome.ErrApplied
+	case ErrTableDropped:
+		return target == outcome.ErrNoEffect || target == ErrUnknownTable
+	case ErrNotFound, ErrConditionFailed, ErrTooLarge, ErrUnknownTable, ErrUnknownMethod, ErrKeyReused, ErrFenced,
+		ErrPanicked, ErrCrossPartition, ErrDiscarded:
+		return target == outcome.ErrNoEffect
+	default:
+		return false
+	}
+}
 
 // Errors that tables share with other packages.
 var (
@@ -33,7 +46,7 @@ var (
 	ErrTypeMismatch = codec.ErrTypeMismatch
 )
 
-// Errors of tables. Their texts are part of the protocol.
+// Errors of tables. Their texts are part of the protocol. One that promises an outcome also belongs in Error.Is.
 const (
 	ErrNotFound        = Error("replica: the key does not exist")
 	ErrConditionFailed = Error("replica: the condition does not hold")
@@ -78,5 +91,11 @@ func (e KeyErrors) Error() string {
 	return fmt.Sprintf("replica: %d keys failed, such as %q: %v", len(e), first, e[first])
 }
 
-// Unwrap returns the errors of all keys.
-func (e KeyErrors) Unwrap() []error { return slices.Collect(maps.Values(e)) }
+// Unwrap returns the errors of all keys. If one outcome is unknown, that hides the outcomes of the other keys.
+func (e KeyErrors) Unwrap() []error {
+	errs := slices.Collect(maps.Values(e))
+	if all := errors.Join(errs...); errors.Is(all, ErrUnknown) {
+		return []error{outcome.Mark(ErrUnknown, all)}
+	}
+	return errs
+}

@@ -173,9 +173,6 @@ func (t *Table) serveDeletePrefix(w http.ResponseWriter, r *http.Request, query 
 	}
 	page := protocol.Range{Prefix: query.Get("prefix"), Start: start, Limit: limit}
 	deleted, lastKey, err := t.raw.DeleteRange(r.Context(), page)
-	if err != nil && deleted > 0 {
-		return tableerr.Outcome(true, fmt.Errorf("at least %d keys were deleted: %w", deleted, err))
-	}
 	if err != nil {
 		return err
 	}
