@@ -99,9 +99,10 @@ func newCacheApp[V comparable](p process, valueOf func(version int64) V, version
 		version, err := a.query(ctx, key)
 		return valueOf(version), err
 	})
-	a.invalidate = rows.Invalidate
+	a.invalidate = func(ctx context.Context, key string) error { return checked(p.t, rows.Invalidate(ctx, key)) }
 	a.get = func(ctx context.Context, key string) (int64, error) {
 		value, err := rows.Get(ctx, key)
+		err = checked(p.t, err)
 		if value != valueOf(versionOf(value)) {
 			return -1, err
 		}

@@ -258,6 +258,7 @@ func (w *world) expectReportedOutage(witnesses []int, began time.Time) {
 func (w *world) audit() {
 	w.t.Helper()
 	e := w.load.entryOf(w.anyNode())
+	w.auditDenials(e)
 	keys := w.ledger.keys()
 	for _, key := range keys {
 		w.must("read "+key, w.load.read(e, key))

@@ -18,6 +18,7 @@
 //   - A planned change fails no call, unless its event calls world.outage with the reason.
 //   - A planned change suspends no node, except for one that its event has killed.
 //   - The event has had its effect. For example, a drained node has no replicas.
+//   - Every error of a call matches at most one outcome. If it denies an effect, the write is not stored.
 //   - The replicas end equal, and a state machine applies no command twice.
 //   - No Write or Read runs on a store before its hook has promoted it.
 //   - A job or a lock has one holder, and its tokens rise. A failure that leaves a quorum interrupts none elsewhere.

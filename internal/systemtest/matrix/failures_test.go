@@ -23,6 +23,7 @@ var failures = []event{
 	{name: "hang-zone", shortSize: 3, needs: []requirement{threeZones}, play: inZones(hung(aZone))},
 	{name: "cut-between-followers", shortSize: 5, needs: []requirement{twoFollowers}, play: cutBetweenFollowers},
 	{name: "lost-quorum", shortSize: 3, needs: []requirement{severalNodes}, play: lostQuorum},
+	{name: "overdue-shutdown", shortSize: 3, needs: []requirement{severalNodes}, play: overdueShutdown},
 	{name: "power-failure", shortSize: 3, play: powerFailure},
 	{name: "forgetful-disk", shortSize: 3, needs: []requirement{dataOnDisk, severalNodes}, play: forgetfulDisk},
 	{name: "forgetful-log", shortSize: 3, needs: []requirement{machines, severalNodes}, play: forgetfulLog},

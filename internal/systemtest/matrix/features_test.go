@@ -107,6 +107,7 @@ const (
 // app is the feature on one process. Its methods are called concurrently, and retry until ctx is done.
 type app interface {
 	// call uses the feature once, with a key that no earlier call had. It returns nil if that was acknowledged.
+	// If the error of a store denies an effect, the key must never appear.
 	call(ctx context.Context, key string) error
 }
 
@@ -122,6 +123,7 @@ type extensible interface{ extraStore() store }
 
 // tablesApp is the feature "tables". Its calls write to entries. The other tables serve the operators' events.
 type tablesApp struct {
+	t       *testing.T
 	entries *replica.Table[string]
 	locks   *lock.Table
 	// archive is nil in the smaller release, and extra is nil except in the larger one.
@@ -134,6 +136,7 @@ const tableRetainBytes = 1 << 20
 func declareTables(p process) app {
 	panicOn(replica.Configure(p.node, replica.NodeOptions{RetainBytes: tableRetainBytes}))
 	a := &tablesApp{
+		t:       p.t,
 		entries: replica.New[string](p.node, "entries", replica.Options{}),
 		locks:   lock.New(p.node, "locks"),
 	}
@@ -146,11 +149,13 @@ func declareTables(p process) app {
 	return a
 }
 
-func (a *tablesApp) call(ctx context.Context, key string) error { return a.entries.Set(ctx, key, key) }
+func (a *tablesApp) call(ctx context.Context, key string) error {
+	return checked(a.t, a.entries.Set(ctx, key, key))
+}
 
 func (a *tablesApp) has(ctx context.Context, key string) (bool, error) {
 	value, err := a.entries.Get(ctx, key)
-	if errors.Is(err, replica.ErrNotFound) {
+	if errors.Is(checked(a.t, err), replica.ErrNotFound) {
 		return false, nil
 	}
 	return value == key, err
@@ -161,7 +166,7 @@ func (a *tablesApp) fillLog(ctx context.Context, key string) error {
 	return errors.Join(a.entries.Set(ctx, key, strings.Repeat("x", tableRetainBytes/3)), a.call(ctx, key))
 }
 
-func (a *tablesApp) extraStore() store { return &tablesApp{entries: a.extra} }
+func (a *tablesApp) extraStore() store { return &tablesApp{t: a.t, entries: a.extra} }
 
 func (w *world) tables(node int) *tablesApp { return w.cluster.App(node).(*tablesApp) }
 

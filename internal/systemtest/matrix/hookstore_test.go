@@ -132,7 +132,7 @@ type response struct {
 
 func (s *hookStore) call(ctx context.Context, key string) error {
 	_, err := s.askPrimary(ctx, request{Op: "write", Key: key})
-	return err
+	return withoutOutcome(err) // It is that of the last attempt.
 }
 
 func (s *hookStore) has(ctx context.Context, key string) (bool, error) {
@@ -205,10 +205,15 @@ func (s *hookStore) serve(listener net.Listener) {
 func (s *hookStore) handle(ctx context.Context, r request) (result response, err error) {
 	switch r.Op {
 	case "write":
+		hasBegun := false
 		err = s.node.Write(ctx, r.Key, func(ctx context.Context, token clusterkit.FencingToken) error {
 			s.expectPromotion(token.Partition, token.Epoch)
-			return s.write(ctx, token, r.Key, r.Record.Value)
+			hasBegun = true
+			return checked(s.t, s.write(ctx, token, r.Key, r.Record.Value))
 		})
+		if hasBegun && deniesEffect(err) {
+			s.t.Errorf("the write of %s has begun, although its error denies an effect: %v", r.Key, err)
+		}
 	case "read":
 		err = s.node.Read(ctx, r.Key, func(p *clusterkit.Partition) error {
 			s.expectPromotion(p.Index, p.Epoch)
@@ -223,7 +228,7 @@ func (s *hookStore) handle(ctx context.Context, r request) (result response, err
 	case "copy":
 		result.Records, err = s.serveCopy(ctx, r)
 	}
-	return result, err
+	return result, checked(s.t, err)
 }
 
 // write runs on the primary. It stores the value first. A learner that Replicate omits begins its copy later, so that

@@ -19,6 +19,8 @@ import (
 type ledger struct {
 	mu     sync.Mutex
 	writes map[string]*write
+	// denied has the errors that have promised that their write had no effect.
+	denied map[string]error
 }
 
 type write struct {
@@ -41,7 +43,9 @@ type placement struct {
 	released []int
 }
 
-func newLedger() *ledger { return &ledger{writes: make(map[string]*write)} }
+func newLedger() *ledger {
+	return &ledger{writes: make(map[string]*write), denied: make(map[string]error)}
+}
 
 func (l *ledger) begin(key string, losses uint64) {
 	l.mu.Lock()
@@ -49,14 +53,25 @@ func (l *ledger) begin(key string, losses uint64) {
 	l.writes[key] = &write{lossesBefore: losses}
 }
 
-// end records the outcome of a write. The ledger forgets a failed one, which may or may not be stored.
-func (l *ledger) end(key string, acknowledged bool) {
+// end records the outcome of a write. The ledger forgets a failed one that may or may not be stored.
+func (l *ledger) end(key string, err error) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	l.writes[key].acknowledged = acknowledged
-	if !acknowledged {
+	l.writes[key].acknowledged = err == nil
+	if err != nil {
 		delete(l.writes, key)
 	}
+	if deniesEffect(err) {
+		l.denied[key] = err
+	}
+}
+
+// takeDenied returns the keys that must not be stored, with their errors, and forgets them.
+func (l *ledger) takeDenied() map[string]error {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	defer clear(l.denied)
+	return maps.Clone(l.denied)
 }
 
 // miss records that a read did not find an acknowledged key.
@@ -183,7 +198,7 @@ func TestLedger_ExcusesOnlyTheDestructionOfTheLastCopy(t *testing.T) {
 	l := newLedger()
 	acknowledge := func(key string, losses uint64, nodes ...int) {
 		l.begin(key, losses)
-		l.end(key, true)
+		l.end(key, nil)
 		l.observe(inSyncOn(nodes...))
 	}
 	acknowledge("on both", 0, 0, 1)

@@ -127,9 +127,9 @@ func (l *load) call(e entry, key string) error {
 		l.world.ledger.begin(key, losses(e.node, key))
 	}
 	mayFail := l.mayFail.Load()
-	err := e.app.call(ctx, key)
+	err := checked(l.world.t, e.app.call(ctx, key))
 	if isStore {
-		l.world.ledger.end(key, err == nil)
+		l.world.ledger.end(key, err)
 	}
 	if err == nil || e.ctx.Err() != nil {
 		return err

@@ -3,6 +3,7 @@ package matrix
 import (
 	"context"
 	"errors"
+	"testing"
 
 	"github.com/skshohagmiah/clusterkit"
 	"github.com/skshohagmiah/clusterkit/internal/util/wakeup"
@@ -16,13 +17,14 @@ const leaderLock = "leader"
 // locksApp is the feature "locks". Each process holds a lock of its own, and competes for leaderLock. A call takes
 // another lock briefly.
 type locksApp struct {
+	t       *testing.T
 	node    *clusterkit.ClusterKit
 	locks   *lock.Table
 	holders *holders
 }
 
 func declareLocks(p process) app {
-	a := locksApp{node: p.node, locks: lock.New(p.node, "locks"), holders: p.holders}
+	a := locksApp{t: p.t, node: p.node, locks: lock.New(p.node, "locks"), holders: p.holders}
 	if p.release == largerRelease {
 		lock.New(p.node, "extra")
 	}
@@ -45,14 +47,15 @@ func (a locksApp) keep(ctx context.Context, name string) {
 		}
 		<-held.Context().Done()
 		a.holders.interrupt(t)
-		_ = held.Unlock(ctx) // It reports the loss.
+		_ = checked(a.t, context.Cause(held.Context()))
+		_ = checked(a.t, held.Unlock(ctx)) // It reports the loss.
 	}
 }
 
 func (a locksApp) take(ctx context.Context, name string) (*lock.Held, *tenure, error) {
 	held, err := a.locks.Lock(ctx, name)
 	if err != nil {
-		return nil, nil, err
+		return nil, nil, checked(a.t, err)
 	}
 	t := &tenure{name: name, node: a.node, token: held.Token(), losses: losses(a.node, name)}
 	a.holders.begin(t, name)

@@ -14,6 +14,7 @@ import (
 	"strconv"
 	"sync"
 	"sync/atomic"
+	"testing"
 	"time"
 
 	"github.com/skshohagmiah/clusterkit/internal/util/fsutil"
@@ -169,11 +170,11 @@ func declareMachines[M anyTally](p process, wrap func(*tally) M) app {
 				_, err := fmt.Fprint(w, m.has(keyOf(r)))
 				return err
 			})
-			if err != nil {
+			if checked(p.t, err) != nil {
 				http.Error(w, err.Error(), http.StatusInternalServerError)
 			}
 		}))
-		return &machineStore{proposer: &set.Proposer, read: read, upgrade: set.Upgrade}
+		return &machineStore{t: p.t, proposer: &set.Proposer, read: read, upgrade: set.Upgrade}
 	}
 	a.entries = declare("entries")
 	if p.release != smallerRelease {
@@ -230,7 +231,7 @@ func (a *machinesApp) call(ctx context.Context, key string) error {
 	if errors.Is(archiveErr, replica.ErrUnknownTable) { // The canary is the primary.
 		return err
 	}
-	return errors.Join(err, archiveErr)
+	return errors.Join(err, withoutOutcome(archiveErr))
 }
 
 func (a *machinesApp) has(ctx context.Context, key string) (bool, error) {
@@ -246,6 +247,7 @@ func (a *machinesApp) extraStore() store { return a.extra }
 
 // machineStore is one state machine. It reads through a route.
 type machineStore struct {
+	t        *testing.T
 	proposer *statemachine.Proposer[[]byte, int]
 	read     http.Handler
 	upgrade  func(context.Context) error
@@ -260,7 +262,7 @@ func (s *machineStore) call(ctx context.Context, key string) error {
 	if err == nil && count != 1 {
 		return fmt.Errorf("the result of the only command for %s is %d", key, count)
 	}
-	return err
+	return checked(s.t, err)
 }
 
 func (s *machineStore) has(ctx context.Context, key string) (bool, error) {

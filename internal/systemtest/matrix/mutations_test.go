@@ -228,6 +228,16 @@ var mutations = []mutation{
 		cell: "memory-machines/drain/3-nodes", symptom: "not true that a copy was slow",
 	},
 	{
+		defect: "an error also matches the outcome of its cause",
+		edits:  []edit{{"internal/outcome/outcome.go", "agrees := ", "agrees := true || "}},
+		cell:   "memory-machines/overdue-shutdown/3-nodes", symptom: "an error matches the outcomes",
+	},
+	{
+		defect: "a write without a response counts as refused",
+		edits:  []edit{{"replica/internal/router/exchange.go", "Outcome(x.mayHaveApplied(),", "Outcome(false,"}},
+		cell:   "tables/overdue-shutdown/3-nodes", symptom: "is stored, although its error denies an effect",
+	},
+	{
 		defect: "a checkpoint does not call Sync",
 		edits: []edit{{
 			"replica/internal/machine/checkpoint.go", `a.callWithin(a.machine.ApplyTimeout, "Sync", a.open.Sync)`, "nil",
