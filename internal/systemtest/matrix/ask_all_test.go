@@ -25,7 +25,7 @@ func (l *load) askAll(e entry) error {
 	acknowledged, mayFail := l.world.ledger.keys(), l.mayFail.Load()
 	answers, err := a.entries.list.AskAll(ctx, struct{}{})
 	call := fmt.Sprintf("at %v, AskAll through %s", l.world.now(), nodeID(e.number))
-	if err != nil {
+	if checked(l.world.t, err) != nil {
 		l.mu.Lock()
 		defer l.mu.Unlock()
 		if e.ctx.Err() == nil && !mayFail && !l.mayFail.Load() {
