@@ -308,3 +308,19 @@ func TestUpgrade_ComparesTheMigratedStates(t *testing.T) {
 		r.awaitReported(topology.ProblemMachineStopped, 2)
 	})
 }
+
+func TestStop_PassesOverAnOutvotedReplica(t *testing.T) {
+	runRollouts(t, []int{3}, func(t *testing.T, r *rollout) {
+		owner := r.ownerOf("alice")
+		outvoted := (owner + 1) % 3
+		r.doubleOn(outvoted)
+		r.add(owner, "alice", 1)
+		r.awaitReported(topology.ProblemMachineStopped, outvoted)
+		r.await("it has left", func() bool { return !r.isInSync(outvoted, "alice") })
+		if r.Node(owner).PrepareRestart(t.Context(), time.Minute) == nil {
+			t.Error("a rollout may continue")
+		}
+		r.succeed(r.Stop(owner))
+		r.add(outvoted, "alice", 1)
+	})
+}

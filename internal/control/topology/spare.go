@@ -71,6 +71,10 @@ func (t *Topology) Needs(p *Partition, nodeID string, absence Absence) Need {
 			othersHaveBadData = true
 		case other.MachineStopped && !ignoresMachines:
 			othersHaveStopped = true
+			// It still stores writes. A restart that asks first is refused all the same, so that a rollout halts.
+			if absence == AbsenceStop && n.Stays() && (other.State == ReplicaInSync || other.isStandby()) {
+				standby++
+			}
 		case !n.Stays() || n.Impairment == ImpairmentDiskStuck || n.Impairment == ImpairmentStoreDown:
 		case other.State == ReplicaInSync, absence == AbsencePlannedStop && other.State == ReplicaLagging &&
 			!other.FallingBehind && n.Impairment != ImpairmentDiskFull:
@@ -200,7 +204,9 @@ func (p *Partition) isUnfinishedCopy(r *Replica) bool {
 //
 // Replicas that count as intact may have undetected damage. Only a complete copy proves that every key is readable
 // elsewhere. While p has damage, each of its replicas therefore needs an intact replacement. During a mismatch a copy
-// proves nothing, because it comes from a primary that may be wrong.
+// proves nothing, because it comes from a primary that may be wrong. A replica whose machine has stopped, such as
+// the new one of a faulty build, has nothing that those whose machines run lack.
 func (p *Partition) survivesDeletionOf(r *Replica) bool {
-	return !p.Mismatch && (!p.HasDamage() || p.hasReplaced(r))
+	hasBadData := slices.ContainsFunc(p.Replicas, func(other Replica) bool { return other.HasBadData() })
+	return !p.Mismatch && (!p.HasDamage() || p.hasReplaced(r) || (r.MachineStopped && !hasBadData))
 }

@@ -181,6 +181,9 @@ func (a *applier) install(fetched *fetchedSnapshot) error {
 	if err := a.keepIfLastCopy(fetched.header.Checks); err != nil {
 		return err
 	}
+	if own := a.durableState().Checks; a.hasState() && a.machine.Checksums {
+		fetched.header.Checks = fetched.header.Checks.Replacing(own)
+	}
 	if err := a.commitState(fetched.path, fetched.header); err != nil {
 		return err
 	}

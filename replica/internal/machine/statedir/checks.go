@@ -56,6 +56,15 @@ func (c Checks) Under(build uint64) Checks {
 	return c
 }
 
+// Replacing is Under for a copy that replaces a state with the checks own. The replica keeps its place in the rollout.
+func (c Checks) Replacing(own Checks) Checks {
+	if c.Build != own.Build {
+		c.Standing, c.Build, c.PreviousBuild = Pending, own.Build, own.PreviousBuild
+		c.Rollout, c.IsRollback = own.Rollout, own.IsRollback
+	}
+	return c
+}
+
 // IsOlderThan reports whether c's binary has reached the partition before that of other.
 func (c Checks) IsOlderThan(other Checks) bool {
 	return c.Build != other.Build && c.Rollout < other.Rollout
