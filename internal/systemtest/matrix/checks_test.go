@@ -258,10 +258,12 @@ func (w *world) expectReportedOutage(witnesses []int, began time.Time) {
 func (w *world) audit() {
 	w.t.Helper()
 	e := w.load.entryOf(w.anyNode())
+	w.auditDenials(e)
 	keys := w.ledger.keys()
 	for _, key := range keys {
 		w.must("read "+key, w.load.read(e, key))
 	}
+	w.must("ask all partitions", w.load.askAll(e))
 	v := w.ledger.audit(func(key string) uint64 { return losses(e.node, key) })
 	if len(v.destroyed) > 0 {
 		w.fatalf("%d of %d acknowledged writes are lost although a node had them, such as %s",

@@ -82,6 +82,7 @@ func (l *load) launch() {
 	if !ok {
 		return
 	}
+	l.calls.Go(func() { _ = l.askAll(e) }) // It records its own failure.
 	l.calls.Go(func() {
 		if l.call(e, l.newKey()) != nil {
 			return
@@ -127,9 +128,9 @@ func (l *load) call(e entry, key string) error {
 		l.world.ledger.begin(key, losses(e.node, key))
 	}
 	mayFail := l.mayFail.Load()
-	err := e.app.call(ctx, key)
+	err := checked(l.world.t, e.app.call(ctx, key))
 	if isStore {
-		l.world.ledger.end(key, err == nil)
+		l.world.ledger.end(key, err)
 	}
 	if err == nil || e.ctx.Err() != nil {
 		return err

@@ -15,6 +15,7 @@ import (
 	"strings"
 	"sync"
 	"sync/atomic"
+	"testing"
 	"time"
 
 	"github.com/skshohagmiah/clusterkit/internal/util/fsutil"
@@ -177,6 +178,7 @@ type anyTally interface {
 	statemachine.Checksummer
 	statemachine.Migrator
 	has(key string) bool
+	keys() []string
 }
 
 func declareMachines[M anyTally](p process, wrap func(*tally) M) app {
@@ -194,11 +196,12 @@ func declareMachines[M anyTally](p process, wrap func(*tally) M) app {
 				_, err := fmt.Fprint(w, m.has(keyOf(r)))
 				return err
 			})
-			if err != nil {
+			if checked(p.t, err) != nil {
 				http.Error(w, err.Error(), http.StatusInternalServerError)
 			}
 		}))
-		return &machineStore{proposer: &set.Proposer, read: read, upgrade: set.Upgrade}
+		list := statemachine.NewQuery(set, "list", listKeys[M])
+		return &machineStore{t: p.t, proposer: &set.Proposer, read: read, list: list, upgrade: set.Upgrade}
 	}
 	a.entries = declare("entries")
 	if p.release != smallerRelease {
@@ -264,7 +267,7 @@ func (a *machinesApp) call(ctx context.Context, key string) error {
 	if errors.Is(archiveErr, replica.ErrUnknownTable) { // The canary is the primary.
 		return err
 	}
-	return errors.Join(err, archiveErr)
+	return errors.Join(err, withoutOutcome(archiveErr))
 }
 
 func (a *machinesApp) has(ctx context.Context, key string) (bool, error) {
@@ -280,8 +283,10 @@ func (a *machinesApp) extraStore() store { return a.extra }
 
 // machineStore is one state machine. It reads through a route.
 type machineStore struct {
+	t        *testing.T
 	proposer *statemachine.Proposer[[]byte, int]
 	read     http.Handler
+	list     *statemachine.Query[struct{}, []string]
 	upgrade  func(context.Context) error
 }
 
@@ -294,7 +299,7 @@ func (s *machineStore) call(ctx context.Context, key string) error {
 	if err == nil && count != 1 && count != -1 { // See machineBuild.negatesResults.
 		return fmt.Errorf("the result of the only command for %s is %d", key, count)
 	}
-	return err
+	return checked(s.t, err)
 }
 
 func (s *machineStore) has(ctx context.Context, key string) (bool, error) {
