@@ -19,6 +19,7 @@ var builds = []event{
 	{name: "all-open-empty", shortSize: 3, needs: []requirement{machines}, play: faultyEverywhere(opensEmpty)},
 	{name: "all-cannot-apply", shortSize: 2, needs: []requirement{machines}, play: faultyEverywhere(cannotApply)},
 	{name: "all-open-less", shortSize: 3, needs: []requirement{machines}, play: faultyEverywhere(opensLess)},
+	{name: "all-erase", shortSize: 2, needs: []requirement{machines}, play: faultyEverywhere(erases)},
 	{name: "all-save-less", shortSize: 2, needs: []requirement{machines}, play: faultyEverywhere(savesLess)},
 	{name: "surge-opens-less", shortSize: 1, needs: []requirement{machines}, play: faultySurge(opensLess)},
 	{name: "surge-saves-less", shortSize: 3, needs: []requirement{machines}, play: faultySurge(savesLess)},
@@ -52,6 +53,8 @@ const (
 
 	// opensLess reads the index from its file, but not the marks, as if that field had been renamed.
 	opensLess
+	// erases is opensLess, and also deletes the marks from its file at once.
+	erases
 	// savesLess leaves the marks out of its file.
 	savesLess
 	// misapplies stores each mark under another key.

@@ -228,8 +228,13 @@ func (a *machinesApp) openTally(name, dir string) (*tally, error) {
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return nil, err
 	}
-	if a.build.bug == opensLess {
+	if a.build.bug == opensLess || a.build.bug == erases {
 		clear(m.state.Marks)
+	}
+	if a.build.bug == erases {
+		if err := m.state.write(dir); err != nil {
+			return nil, err
+		}
 	}
 	if m.state.Version > a.build.version {
 		a.t.Errorf("a build of version %d opens %s, which has version %d", a.build.version, dir, m.state.Version)

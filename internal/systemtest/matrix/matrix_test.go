@@ -82,7 +82,7 @@ func TestShortestLease(t *testing.T) {
 }
 
 // TestLargeStates rolls out each faulty build over states of the size -state-mib, because no size may switch a
-// comparison off. Its cells run in turn: with 100 MiB, each needs about 10 GB in the temporary directory.
+// comparison off. Its cells run in turn: with 100 MiB, each needs several GB in the temporary directory.
 func TestLargeStates(t *testing.T) {
 	const size = 3
 	for _, f := range features {

@@ -244,6 +244,16 @@ var mutations = []mutation{
 		}},
 		cell: "synced-machines/power-failure/3-nodes", symptom: "until all partitions accept calls",
 	},
+	{
+		defect: "a state serves under a new binary without a comparison",
+		edits:  []edit{{"replica/internal/machine/statedir/checks.go", "= build, Pending", "= build, Trusted"}},
+		cell:   "synced-machines/rollout-opens-less/3-nodes", symptom: "writes are missing before the rollback",
+	},
+	{
+		defect: "a rollback keeps the state that the faulty build has spoiled",
+		edits:  []edit{{"replica/internal/machine/verdict/verdict.go", "= isSpoiled &&", "= false && isSpoiled &&"}},
+		cell:   "synced-machines/rollout-erases/2-nodes", symptom: "until the new processes are ready",
+	},
 }
 
 // TestMutations shows that the checks of the matrix can fail. For each defect, it compiles the library with a fix

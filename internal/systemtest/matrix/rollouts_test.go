@@ -14,6 +14,7 @@ var rollouts = []event{
 	{name: "rollout-opens-empty", shortSize: 2, needs: []requirement{machines}, play: faultyRollout(opensEmpty)},
 	{name: "rollout-cannot-apply", shortSize: 3, needs: []requirement{machines}, play: faultyRollout(cannotApply)},
 	{name: "rollout-opens-less", shortSize: 3, needs: []requirement{machines}, play: faultyRollout(opensLess)},
+	{name: "rollout-erases", shortSize: 1, needs: []requirement{machines}, play: faultyRollout(erases)},
 	{name: "rollout-saves-less", shortSize: 1, needs: []requirement{machines}, play: faultyRollout(savesLess)},
 	{
 		name: "rollout-misapplies", shortSize: 2, needs: []requirement{machines, witness},
