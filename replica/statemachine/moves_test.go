@@ -62,9 +62,7 @@ func TestMove_EndsAlthoughChecksumFails(t *testing.T) {
 	runCustom(t, 1, 1, withChecksumHook(func(*counters) { panic("a bug") }), func(t *testing.T, c *cluster) {
 		c.add(0, "alice", 1)
 		c.Restart(1)
-		if !c.drains(0) {
-			t.Error("the move has not ended")
-		}
+		c.await("the move has ended", func() bool { return c.drains(0) })
 	})
 }
 

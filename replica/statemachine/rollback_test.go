@@ -39,7 +39,7 @@ func TestDiffer_AMoveSetsTheOldStateAside(t *testing.T) {
 }
 
 func TestStop_DiscardsASaveThatLosesData(t *testing.T) {
-	runCustom(t, 1, 1, inMemory.with(), func(_ *testing.T, c *cluster) {
+	runCustom(t, 1, 1, inMemory.withOneBinary(), func(_ *testing.T, c *cluster) {
 		c.add(0, "alice", 1)
 		c.stopAndStart(func() {
 			c.beforeSave.Store(new(func(_ string, state *counterState) error {

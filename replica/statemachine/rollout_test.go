@@ -24,6 +24,7 @@ type binary struct {
 	// forgets makes open lose the totals. doubles makes Apply count a command twice if it has a note, and rewords
 	// changes only the result of such a command.
 	forgets, doubles, rewords bool
+	failsChecksum             bool
 	// salt is added to the checksum.
 	salt    uint64
 	options []statemachine.Option
@@ -64,6 +65,9 @@ func (c builtCounters) Apply(command command) (int64, error) {
 func (c builtCounters) Checksum() (uint64, error) {
 	c.rollout.checksums.Add(1)
 	time.Sleep(time.Duration(c.rollout.checksumTime.Load()))
+	if c.binary.failsChecksum {
+		panic("a bug")
+	}
 	sum, err := c.counters.Checksum()
 	return sum + c.binary.salt, err
 }
@@ -226,10 +230,14 @@ func TestRollout_OfNewResultsIsNoDifference(t *testing.T) {
 
 func TestRollout_ToAllNodesTogetherUsesTheSavedChecksums(t *testing.T) {
 	runRollouts(t, []int{1, 3}, func(t *testing.T, r *rollout) {
-		r.stopAndStart(func() { r.next = forgetfulBinary })
-		r.awaitReported(topology.ProblemMachineStopped, r.Running()...)
-		if _, err := r.total("alice"); !errors.Is(err, statemachine.ErrStopped) {
-			t.Errorf("got %v, want ErrStopped", err)
+		for _, faulty := range []binary{forgetfulBinary, {id: 5, failsChecksum: true}} {
+			r.stopAndStart(func() { r.next = faulty })
+			r.await("the node has tested its build", func() bool { return r.status(0, 0).Problem != "" })
+			r.succeed(r.readiness(0))
+			r.awaitReported(topology.ProblemMachineStopped, r.Running()...)
+			if _, err := r.total("alice"); !errors.Is(err, statemachine.ErrStopped) {
+				t.Errorf("got %v, want ErrStopped", err)
+			}
 		}
 		r.stopAndStart(func() { r.next = soundBinary })
 		r.check()
@@ -258,7 +266,10 @@ func TestRollout_AfterAPowerFailureKeepsTheOldState(t *testing.T) {
 
 func TestRollback_OfAnUncomparedBuildReplaysTheLog(t *testing.T) {
 	runRollouts(t, []int{1, 3}, func(_ *testing.T, r *rollout) {
+		r.stopAndStart(func() {}) // Its checksums say nothing about the next command.
+		r.check()
 		r.addWithNote()
+		r.add(0, "bob", 1)
 		r.next = doublingBinary
 		r.Restart(r.Running()...)
 		r.awaitReported(topology.ProblemMachineSetAside, r.Running()...)
@@ -322,5 +333,60 @@ func TestStop_PassesOverAnOutvotedReplica(t *testing.T) {
 		}
 		r.succeed(r.Stop(owner))
 		r.add(outvoted, "alice", 1)
+	})
+}
+
+func TestRollout_AFailingSaveDoesNotCopyThePendingState(t *testing.T) {
+	runRollouts(t, []int{2}, func(_ *testing.T, r *rollout) {
+		var failures atomic.Int64
+		r.onSave(func(node string) error {
+			if node == nodeID(1) && failures.Add(1) <= 5 {
+				return errors.New("too many open files")
+			}
+			return nil
+		})
+		r.deploy(forgetfulBinary, 0)
+		r.wantDeployed(firstBinary, 0)
+		r.check()
+	})
+}
+
+func TestRollout_ABuildThatHasDifferedDoesNotPassOnTheLastNode(t *testing.T) {
+	runRollouts(t, []int{3}, func(_ *testing.T, r *rollout) {
+		r.wantDeployed(doublingBinary, 0, 1)
+		r.addWithNote()
+		r.awaitReported(topology.ProblemMachineStopped, 0, 1)
+		r.deploy(doublingBinary, 2)
+		r.awaitReported(topology.ProblemMachineStopped, 0, 1, 2)
+		r.wantDeployed(firstBinary, 0, 1, 2)
+		r.awaitAllApplying()
+		r.check()
+	})
+}
+
+func TestRollback_PrefersTheStateThatTheFaultyBuildHasNotOpened(t *testing.T) {
+	runRollouts(t, []int{3}, func(_ *testing.T, r *rollout) {
+		r.stopAndStart(func() {})
+		r.add(0, "alice", 1)
+		r.check()
+		r.next = forgetfulBinary
+		for node := range 3 {
+			r.Restart(node)
+			r.awaitReported(topology.ProblemMachineStopped, r.Running()[:node+1]...)
+		}
+		r.wantDeployed(firstBinary, 0, 1, 2)
+		r.awaitAllApplying()
+		r.check()
+	})
+}
+
+func TestRollout_HaltsAlthoughTheReplicasDiffer(t *testing.T) {
+	runRollouts(t, []int{2}, func(t *testing.T, r *rollout) {
+		r.diverge()
+		if r.deploy(forgetfulBinary, 0) != 0 {
+			t.Error("the node is ready")
+		}
+		r.wantDeployed(soundBinary, 0, 1)
+		r.awaitReported(topology.ProblemMachineDiffers, 0, 1)
 	})
 }

@@ -20,7 +20,7 @@ import (
 
 const (
 	reasonLoss       = "the partition may have lost commands that this state has"
-	reasonDifference = "it has differed from the state of another replica"
+	reasonDifference = "it may differ from the state of another replica"
 )
 
 // setAside keeps the current state for an operator. The state remains the current one, and may be open. Whatever
@@ -53,7 +53,9 @@ func predatesLoss(dir *statedir.Dir, p *topology.Partition) bool {
 // keepIfLastCopy sets the state aside if another replica's snapshot may lack some of its commands, or if the checks of
 // that snapshot show that it may have applied them in another way.
 func (a *applier) keepIfLastCopy(replacement statedir.Checks) error {
-	if a.hasState() && replacement.Difference() != a.dir.Manifest().Checks.Difference() {
+	own := a.durableState().Checks
+	isLessCertain := replacement.Standing != statedir.Trusted && replacement.Standing != own.Standing
+	if a.hasState() && (isLessCertain || replacement.Difference() != own.Difference()) {
 		return a.setAside(reasonDifference)
 	}
 	p := a.manager.host.Topology().Partitions[a.partition]

@@ -112,7 +112,7 @@ func (c *checkpointer) startIfDue() error {
 	isAwaited := max(a.log.floor, a.comparer.wantedCheckpoint) > a.synced && a.last >= a.log.floor
 	isLogLong := c.bytes >= a.log.retainBytes()
 	a.mu.Unlock()
-	if a.isSuspect() && !isAwaited && !isLogLong && !a.manager.server.Storage().Full() {
+	if manifest.Checks.IsSuspect() && !isAwaited && !isLogLong && !a.manager.server.Storage().Full() {
 		return a.ctx.Err() // A rollback can still start from the last checkpoint.
 	}
 	if a.machine.Syncs {

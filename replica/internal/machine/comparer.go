@@ -18,12 +18,15 @@ import (
 // whose results differ needs one again and again.
 const maxComparePause = 5 * time.Minute
 
+const referenceTimeout = 30 * time.Second
+
 // comparer starts the comparisons that one replica needs.
 type comparer struct {
 	replica *replica
-	// referenceFailures counts the attempts in which no reference could compute a checksum for the pending state.
-	// After compareAttempts the replica does without one, because its build may be the fix.
-	referenceFailures atomic.Int32
+	// lacksReference means that no reference has computed a checksum for referenceTimeout after failingSince. The
+	// pending state then does without one, because its build may be the fix. Only run uses failingSince.
+	lacksReference atomic.Bool
+	failingSince   time.Time
 	// isRepairSource keeps a mark MachineStopped, so that no move deletes the states that a repair sets aside.
 	isRepairSource atomic.Bool
 	// comparedWith has the nodes of the last complete comparison. Only run uses it.
@@ -45,6 +48,9 @@ func (c *comparer) run() {
 	var attempts int
 	var pauseEnd time.Time
 	for r.machine.Checksums && wakeup.Sleep(r.ctx, monitorInterval) {
+		if r.durableState().Checks.Standing == statedir.Uncompared && r.isAccepted() {
+			_ = c.recordChecks((*statedir.Checks).Accept) // The next round tries again.
+		}
 		if c.dueNodes() == nil || time.Now().Before(pauseEnd) || m.comparing.Acquire(r.ctx, 1) != nil {
 			continue
 		}
@@ -84,8 +90,8 @@ func (c *comparer) compare() error {
 	r, self := c.replica, c.replica.manager.host.ID()
 	nodes, reference := c.dueNodes(), ""
 	if nodes != nil && r.durableState().Checks.Standing == statedir.Pending {
-		if reference = c.surveyPeers().Reference; reference == "" { // openUnderThisBuild has to find another way.
-			return r.runErrand(r.ctx, func(*applier) error { return errReopen })
+		if reference = c.surveyPeers().Reference; reference == "" {
+			return c.reopen()
 		}
 		nodes = slices.Compact(slices.Sorted(slices.Values(append(nodes, reference))))
 	}
@@ -97,6 +103,7 @@ func (c *comparer) compare() error {
 	maps.DeleteFunc(in.answers, func(node string, answer verdict.Answer) bool { // A rollout waits for no slow node.
 		return reference != "" && node != reference && node != self && (answer.IsBehind || answer.HasStopped)
 	})
+	started := time.Now()
 	if in.compare(); in.err() == nil {
 		c.comparedWith = nodes
 	}
@@ -104,11 +111,19 @@ func (c *comparer) compare() error {
 	switch {
 	case reference == "" || own.IsBusy || other.IsBusy:
 	case other.Problem != "":
-		c.referenceFailures.Add(1)
+		if c.failingSince = cmp.Or(c.failingSince, started); time.Since(c.failingSince) >= referenceTimeout {
+			c.lacksReference.Store(true)
+			return c.reopen()
+		}
 	default:
 		r.update(func() { c.ownProblem = own.Problem })
 	}
 	return in.err()
+}
+
+// reopen makes openUnderThisBuild find another way for a pending state.
+func (c *comparer) reopen() error {
+	return c.replica.runErrand(c.replica.ctx, func(*applier) error { return errReopen })
 }
 
 // faultLocked returns why the comparisons make the replica count as stopped, or nil. It keeps applying its log all the

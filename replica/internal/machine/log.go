@@ -151,6 +151,11 @@ func (l *localLog) lacks(has func(format.CommandLog, kv.Iterator) (bool, error))
 	return err == nil && !isFound
 }
 
+// endsAt reports whether the log is readable, and has no command after an index.
+func (l *localLog) endsAt(index uint64) bool {
+	return l.lacks(func(log format.CommandLog, it kv.Iterator) (bool, error) { return log.HasCommandAfter(it, index) })
+}
+
 // fit is how a state relates to a log.
 type fit uint8
 

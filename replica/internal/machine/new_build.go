@@ -26,14 +26,14 @@ import (
 const (
 	// A replica without a reference asks each node for askTimeout, and for answerTimeout in all.
 	askTimeout, answerTimeout = time.Second, 10 * time.Second
-	// rollbackTime is how long an uncompared replica avoids saves, so that a rollback starts from the old state.
+	// rollbackTime is how long a state stays uncompared, and avoids saves so that a rollback starts from the old one.
 	rollbackTime = time.Hour
 
 	awaitsComparison = "waits for the comparison of its new build"
 	reasonUncompared = "nothing was compared when a new build started from it"
 )
 
-var errContradicted = errors.New("its checksum is not the one that the previous build has saved: " +
+var errContradicted = errors.New("this build does not reproduce the checksum of the previous one: " +
 	"roll back, or raise WithChecksumVersion if the change is intended")
 
 // underThisBuild returns what the stored checks of a state mean in this process.
@@ -58,8 +58,13 @@ func (a *applier) openUnderThisBuild() error {
 	if err := a.amendChecks(func(*statedir.Checks) {}); err != nil {
 		return err
 	}
-	if a.dir.Manifest().Checks.Standing != statedir.Pending || a.comparer.surveyPeers().Reference != "" {
+	if a.dir.Manifest().Checks.Standing != statedir.Pending {
 		return a.openInstance()
+	}
+	if peers := a.comparer.surveyPeers(); peers.Reference != "" {
+		return a.openInstance()
+	} else if peers.HasBuildDiffered {
+		return errContradicted
 	}
 	isSound, err := a.testSavedChecksum()
 	if err != nil {
@@ -68,9 +73,10 @@ func (a *applier) openUnderThisBuild() error {
 	if isSound {
 		a.hasPassedAlone = true
 		err = a.amendChecks(func(checks *statedir.Checks) {
-			if checks.Standing = statedir.Trusted; checks.ChecksumDiffers != "" {
-				checks.ChecksumDiffers, checks.DoubtedAt = "", 1 // Only the others can show that it has ended.
+			if checks.MayBeSpoiled() {
+				checks.ChecksumDiffers = ""
 			}
+			checks.Standing, checks.DoubtedAt = statedir.Trusted, a.dir.Manifest().Index // It may have missed commands.
 		})
 		return cmp.Or(err, errReopen)
 	}
@@ -81,6 +87,8 @@ func (a *applier) openUnderThisBuild() error {
 			return a.openInstance()
 		case peers.HasBuildFailed:
 			return errContradicted
+		case peers.HasBetterState:
+			return errors.New("a faulty build may have changed its state: roll back the other nodes too")
 		case peers.LacksAnswer && time.Since(started) < answerTimeout:
 		case peers.AwaitsTest && time.Since(started) < a.machine.slowStepTimeout():
 		default:
@@ -101,7 +109,7 @@ func (c *comparer) surveyPeers() (survey verdict.Survey) {
 	if i := slices.Index(nodes, t.Partitions[r.partition].Primary); i > 0 { // It is the one that is never behind.
 		nodes[0], nodes[i] = nodes[i], nodes[0]
 	}
-	for i := 0; i < len(nodes) && survey.Reference == "" && c.referenceFailures.Load() < compareAttempts; i++ {
+	for i := 0; i < len(nodes) && survey.Reference == "" && !c.lacksReference.Load(); i++ {
 		var peer verdict.Answer
 		ctx, cancel := context.WithTimeout(r.ctx, askTimeout)
 		if err := m.ask(ctx, nodes[i], request, &peer); err != nil {
@@ -136,10 +144,11 @@ func (a *applier) testSavedChecksum() (isSound bool, err error) {
 			return a.temps.probeThroughSave(cmp.Or(copied, a.dir.StatePath()), &header)
 		})
 		a.endStep()
-		isSound = err == nil
+		isSound = err == nil && a.log.endsAt(header.Index) // The checksum says nothing about a replay.
 	}
 	if errors.Is(err, errOtherChecksum) {
 		a.savedChecksumErr = errContradicted
+		a.manager.logger.Error("a state machine differs", a.logAttrs("error", err)...)
 	} else if !isSound {
 		a.update(func() { a.hasSavedChecksum = false })
 	}
@@ -182,16 +191,12 @@ func (a *applier) proceedUncompared() error {
 		return err
 	}
 	a.hasPassedAlone = false
-	a.manager.findSetAside()
 	return a.amendChecks(func(checks *statedir.Checks) { checks.Standing = statedir.Uncompared })
 }
 
-// isSuspect reports whether a save might replace a good state by a wrong one.
-func (a *applier) isSuspect() bool {
-	checks := a.dir.Manifest().Checks
-	if checks.Standing == statedir.Uncompared && !checks.Differs() { // To delete the old states accepts the build.
-		warnings := a.manager.asideWarnings.Load()
-		return time.Since(a.manager.started) < rollbackTime && (warnings == nil || len(*warnings) > 0)
-	}
-	return !checks.Standing.Serves() || checks.Differs()
+// isAccepted reports whether an uncompared build has run for rollbackTime, or an operator has deleted the old states.
+func (r *replica) isAccepted() bool {
+	warnings := r.manager.asideWarnings.Load()
+	return time.Since(r.manager.started) >= rollbackTime ||
+		(warnings != nil && len(*warnings) == 0 && !statedir.HasReason(r.machine.path, reasonUncompared))
 }

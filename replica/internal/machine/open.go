@@ -67,11 +67,12 @@ func (m *machine) probe(path string, header *statedir.Header) (last uint64, err 
 		if !m.canTest(header) {
 			return nil
 		}
-		sum, err := instance.Checksum()
-		if err == nil && sum != header.StopChecksum {
-			return errOtherChecksum
+		var sum uint64
+		err := guard.Isolate(func() (err error) { sum, err = instance.Checksum(); return err })
+		if err != nil || sum != header.StopChecksum {
+			return errors.Join(errOtherChecksum, err)
 		}
-		return err
+		return nil
 	})
 }
 

@@ -236,10 +236,7 @@ func (r *replica) isInSync(t *topology.Topology) bool {
 // firstChecks returns the checks of the state at which the log starts. It is pending if the replica comes late,
 // because another binary may have run the machine until now.
 func (a *applier) firstChecks() statedir.Checks {
-	hasCommands := func(log format.CommandLog, iterator kv.Iterator) (bool, error) {
-		return log.HasCommandAfter(iterator, 0)
-	}
-	if a.log.lacks(format.CommandLog.IsUsed) || (a.isInSync(a.manager.host.Topology()) && a.log.lacks(hasCommands)) {
+	if a.log.lacks(format.CommandLog.IsUsed) || (a.isInSync(a.manager.host.Topology()) && a.log.endsAt(0)) {
 		return statedir.Checks{Build: a.manager.config.Build}
 	}
 	return statedir.Checks{Build: a.manager.config.Build, Standing: statedir.Pending}

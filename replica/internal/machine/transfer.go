@@ -217,8 +217,8 @@ func (c *copier) replace(ctx context.Context, source string, beforeSwap errand) 
 	}
 	wakeup.Sleep(ctx, progressInterval) // A follower learns of the last commit a moment later.
 	return c.fetch(ctx, copyRequest{source: source, minIndex: own.Index}, func(fetched *fetchedSnapshot) error {
-		if source == "" && fetched.header.Checks.Differs() {
-			return errors.New("its state differs, so only an operator may choose it")
+		if checks := fetched.header.Checks; source == "" && (checks.Differs() || !checks.Standing.Serves()) {
+			return errors.New("its state may be wrong, so only an operator may choose it")
 		}
 		if r.machine.isDeclared() {
 			if err := r.temps.verify(fetched.path, &fetched.header); err != nil {

@@ -25,18 +25,19 @@ const reasonName = "reason.txt"
 // room, a repetition adds nothing, and no crash leaves the replica without a state.
 func (d *Dir) SetAside(reason string) error {
 	names, err := d.entries(statePrefix)
-	notes := map[string][]byte{reasonName: []byte(reason + "\n")}
 	if d.manifest != nil {
 		names = []string{d.manifest.Dir}
-		notes[manifestName], _ = json.Marshal(d.manifest) // The type always has a JSON form.
 	}
 	for _, name := range names {
+		path := filepath.Join(d.asidePath(name), reasonName)
 		err = errors.Join(err, fsutil.MkdirAllDurably(d.asidePath(name)))
-		for file, contents := range notes {
-			path := filepath.Join(d.asidePath(name), file)
-			if _, statErr := os.Stat(path); statErr != nil || file == manifestName { // The first reason stays.
-				err = errors.Join(err, fsutil.WriteDurably(path, contents))
-			}
+		reasons, _ := os.ReadFile(path) //#nosec G304 -- the path is within DataDir, and need not exist
+		if !strings.Contains(string(reasons), reason) {
+			err = errors.Join(err, fsutil.WriteDurably(path, fmt.Appendln(reasons, reason)))
+		}
+		if d.manifest != nil {
+			encoded, _ := json.Marshal(d.manifest) // The type always has a JSON form.
+			err = errors.Join(err, fsutil.WriteDurably(filepath.Join(d.asidePath(name), manifestName), encoded))
 		}
 	}
 	return err
@@ -68,7 +69,7 @@ func HasReason(parent, reason string) bool {
 	files, _ := fs.Glob(os.DirFS(parent), asidePrefix+"*/"+reasonName) // The pattern is valid.
 	return slices.ContainsFunc(files, func(file string) bool {
 		text, _ := fs.ReadFile(os.DirFS(parent), file) // An operator may be deleting it.
-		return string(text) == reason+"\n"
+		return strings.Contains(string(text), reason)
 	})
 }
 

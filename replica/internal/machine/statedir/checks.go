@@ -11,7 +11,7 @@ const (
 	Trusted Standing = ""
 	// Pending waits for its first comparison, and serves nothing.
 	Pending Standing = "pending"
-	// Uncompared serves, because there was nothing to compare it with.
+	// Uncompared serves, because there was nothing to compare it with. It becomes Trusted if nobody rolls it back.
 	Uncompared Standing = "uncompared"
 	// Contradicted is known to be the wrong one of two states, and serves nothing.
 	Contradicted Standing = "contradicted"
@@ -44,16 +44,17 @@ type Checks struct {
 
 // Under returns the checks that the state has when a binary runs it.
 func (c Checks) Under(build uint64) Checks {
-	switch build {
-	case c.Build:
+	if build == c.Build {
 		return c
-	case c.PreviousBuild:
-		c.Rollout, c.PreviousBuild, c.IsRollback = c.Rollout-1, 0, true
-	default:
-		c.Rollout, c.PreviousBuild, c.IsRollback = c.Rollout+1, c.Build, !c.Standing.Serves()
 	}
-	c.Build, c.Standing = build, Pending
+	c.IsRollback = !c.Standing.Serves() || (build == c.PreviousBuild && !c.IsRollback)
+	c.Standing, c.Build, c.PreviousBuild, c.Rollout = Pending, build, c.Build, c.Rollout+1
 	return c
+}
+
+// MayBeSpoiled reports whether a pending state has differed under the binary that was rolled back.
+func (c Checks) MayBeSpoiled() bool {
+	return c.Standing == Pending && c.IsRollback && c.ChecksumDiffers != ""
 }
 
 // Replacing is Under for a copy that replaces a state with the checks own. The replica keeps its place in the rollout.
@@ -80,3 +81,13 @@ func (c Checks) Difference() string { return cmp.Or(c.ChecksumDiffers, c.NeedsRe
 
 // Differs reports whether there is a Difference.
 func (c Checks) Differs() bool { return c.Difference() != "" }
+
+// IsSuspect reports whether a save might replace a good state by a wrong one.
+func (c Checks) IsSuspect() bool { return c.Standing != Trusted || c.Differs() }
+
+// Accept makes an uncompared state a trusted one.
+func (c *Checks) Accept() {
+	if c.Standing == Uncompared {
+		c.Standing = Trusted
+	}
+}

@@ -6,8 +6,11 @@ import "github.com/skshohagmiah/clusterkit/replica/internal/machine/statedir"
 type Survey struct {
 	// Reference is a node to compare with, or "".
 	Reference string
-	// HasBuildFailed means that the same build is contradicted on another node.
-	HasBuildFailed bool
+	// HasBuildFailed means that the same build is contradicted on another node. HasBuildDiffered means that a
+	// comparison has shown that, and not that node's own saved checksum, which its files may have caused.
+	HasBuildFailed, HasBuildDiffered bool
+	// HasBetterState means that the pending state may be spoiled, and that another node has one which is not.
+	HasBetterState bool
 	// LacksAnswer means that a node has not answered, and AwaitsTest that one is testing its saved checksum. Either
 	// may yet become the reference.
 	LacksAnswer, AwaitsTest bool
@@ -15,12 +18,17 @@ type Survey struct {
 
 // Add counts the answer of a peer. own describes the pending replica.
 func (s *Survey) Add(own, peer Answer) {
+	isUntouched := (peer.Standing == statedir.Pending && !peer.Differs()) || (peer.HasSavedChecksum && peer.HasStopped)
+	s.HasBetterState = s.HasBetterState || (own.MayBeSpoiled() && isUntouched)
 	switch {
 	case peer.Problem != "":
 		s.LacksAnswer = true
 	case peer.ChecksumVersion != own.ChecksumVersion:
 	case peer.Standing == statedir.Contradicted:
-		s.HasBuildFailed = s.HasBuildFailed || peer.SharesRollout(own.Checks)
+		if peer.SharesRollout(own.Checks) {
+			s.HasBuildFailed = true
+			s.HasBuildDiffered = s.HasBuildDiffered || (!peer.HasStopped && !own.IsRollback)
+		}
 	case peer.HasStopped:
 	case peer.canVouchFor(own):
 		s.Reference = peer.Node

@@ -46,10 +46,9 @@ func (a Answer) IsUnsupported() bool { return a.Node != "" && a.ChecksumVersion 
 
 // canVouchFor reports whether an agreement with a would show that other's binary is sound.
 func (a Answer) canVouchFor(other Answer) bool {
-	// Two replicas that have got a faulty build together agree too, so an uncompared one must have had its build first.
-	cameFirst := a.IsOlderThan(other.Checks) || (other.IsRollback && !a.IsRollback && a.SharesRollout(other.Checks))
+	// Replicas that have got a faulty build together agree too. An uncompared state is only better than a spoiled one.
 	return a.Node != other.Node && a.ChecksumVersion == other.ChecksumVersion && a.ChecksumDiffers == "" &&
-		(a.Standing == statedir.Trusted || (a.Standing == statedir.Uncompared && cameFirst))
+		(a.Standing == statedir.Trusted || (a.Standing == statedir.Uncompared && other.MayBeSpoiled()))
 }
 
 // Verdict is the result of a comparison for one replica.
@@ -116,7 +115,7 @@ func onSum(own Answer, all []Answer) (Verdict, bool) {
 		v.Standing = statedir.Contradicted
 		v.Difference = "the checksum of its build on " + failed[0].Node + " is not that of " + right.Node
 	case slices.ContainsFunc(vouchers, agrees):
-		v.Standing = statedir.Trusted
+		v.Standing = filter(vouchers, agrees)[0].Standing
 	case !own.Standing.Serves():
 		v.Standing, v.Difference = statedir.Contradicted, differenceFrom(vouchers[0])
 	}
@@ -140,18 +139,31 @@ func onProblem(own Answer, others []Answer) (Verdict, bool) {
 // findRight returns one of the voters whose sum is right, or false if the sums do not show that. All voters must have
 // the same ChecksumVersion.
 func findRight(voters []Answer) (Answer, bool) {
-	oldest := filter(voters, func(a Answer) bool {
-		return !slices.ContainsFunc(voters, func(other Answer) bool { return other.IsOlderThan(a.Checks) })
+	trusted := filter(voters, func(a Answer) bool { return a.Standing == statedir.Trusted })
+	oldest := filter(trusted, func(a Answer) bool {
+		return !slices.ContainsFunc(trusted, func(other Answer) bool { return other.IsOlderThan(a.Checks) })
 	})
-	for _, candidate := range oldest {
-		agrees := func(a Answer) bool { return a.Sum == candidate.Sum }
+	for _, candidate := range slices.Concat(oldest, voters) {
+		differs := func(a Answer) bool { return a.Sum != candidate.Sum }
 		// A difference from before the rollout is not the fault of the new build.
-		speaksForItsBuild := len(filter(oldest, agrees)) == len(oldest) && candidate.ChecksumDiffers == ""
-		if speaksForItsBuild || 2*len(filter(voters, agrees)) > len(voters) {
+		isUnchanged := len(oldest) > 0 && !slices.ContainsFunc(oldest, differs) &&
+			!slices.ContainsFunc(oldest, func(a Answer) bool { return a.ChecksumDiffers != "" })
+		dissenters := filter(voters, differs)
+		isBeyondVote := func(a Answer) bool { return !candidate.canOutvote(a, voters) }
+		if isUnchanged || (2*len(dissenters) < len(voters) && !slices.ContainsFunc(dissenters, isBeyondVote)) {
 			return candidate, true
 		}
 	}
 	return Answer{}, false
+}
+
+// canOutvote reports whether a majority that includes a shows that other is wrong, and not just of another build.
+func (a Answer) canOutvote(other Answer, voters []Answer) bool {
+	if !a.SharesRollout(other.Checks) {
+		return a.IsOlderThan(other.Checks) && a.Standing == statedir.Trusted
+	}
+	// Two binaries in one rollout may be two canaries. The copies of one of them say nothing about the other.
+	return a.Build == other.Build || len(filter(voters, func(v Answer) bool { return v.Build == a.Build })) == 1
 }
 
 // rolloutAmong corrects the count of a replica that has missed a rollout, or has had canaries that the others have not.
@@ -162,7 +174,7 @@ func rolloutAmong(own Answer, all []Answer) int {
 		case other.Standing == statedir.Pending:
 		case other.Build == own.Build:
 			return other.Rollout
-		case !own.IsRollback:
+		default:
 			rollout = max(rollout, other.Rollout)
 		}
 	}

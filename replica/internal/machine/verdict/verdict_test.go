@@ -75,7 +75,9 @@ func TestDecide(t *testing.T) {
 		{"new uncompared 9, new pending 9", "-, -"},
 		{"new uncompared 9, new uncompared 9", "uncompared, uncompared"},
 		{"new uncompared 9, new uncompared 9, 7", "contradicted, contradicted, ok"},
-		{"new uncompared 7, new third pending 9", "-, contradicted"},
+		{"new uncompared 7, new third pending 9", "-, -"},
+		{"third 7, new 9, new 9", "differs, differs, differs"},
+		{"new 7, new 7, new old 9", "ok, ok, contradicted"},
 		{"7, 7, new v2 uncompared 9", "ok, ok, -"},
 
 		// A rollback.
@@ -84,7 +86,8 @@ func TestDecide(t *testing.T) {
 		{"7, new contradicted third pending 9", "-, copy a"},
 		{"7, new old pending copied 9", "-, contradicted"},
 		{"7, new old new pending 9", "-, contradicted"},
-		{"new uncompared 9, new old uncompared 7", "contradicted, uncompared"},
+		{"new uncompared 9, new uncompared 9, new old uncompared 7", "differs, differs, differs"},
+		{"new old uncompared 7, new contradicted differs old pending 9", "-, copy a"},
 
 		{"unreadable, unreadable, 7", "copy c, copy c, -"},
 		{"unreadable, unreadable", "-, -"},
@@ -140,18 +143,18 @@ func TestDecide_LeavesAReplicaThatServesAndHidesNoDifference(t *testing.T) {
 func TestSurvey(t *testing.T) {
 	t.Parallel()
 	for peer, want := range map[string]Survey{
-		"":                  {Reference: "b"},
-		"new":               {Reference: "b"},
-		"uncompared":        {Reference: "b"},
-		"new uncompared":    {},
-		"new pending":       {},
-		"new pending saved": {AwaitsTest: true},
-		"new contradicted":  {HasBuildFailed: true},
-		"contradicted":      {},
-		"differs":           {},
-		"stopped":           {},
-		"v2":                {},
-		"busy":              {LacksAnswer: true},
+		"":                         {Reference: "b"},
+		"new":                      {Reference: "b"},
+		"new contradicted stopped": {HasBuildFailed: true},
+		"new uncompared":           {},
+		"new pending":              {},
+		"new pending saved":        {AwaitsTest: true},
+		"new contradicted":         {HasBuildFailed: true, HasBuildDiffered: true},
+		"contradicted":             {},
+		"differs":                  {},
+		"stopped":                  {},
+		"v2":                       {},
+		"busy":                     {LacksAnswer: true},
 	} {
 		answers := parse("new pending, " + peer)
 		var got Survey
