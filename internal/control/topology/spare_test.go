@@ -26,6 +26,10 @@ func sparePartition(t *testing.T, factor int, tables bool, nodes, move string) (
 				r.State = ReplicaLagging
 			case "damaged":
 				r.Integrity = IntegrityDamaged
+			case "machine-stopped":
+				r.MachineStopped = true
+			case "behind":
+				r.FallingBehind = true
 			case "down":
 				n.State = NodeDown
 			case "stopping":
@@ -107,6 +111,23 @@ func TestNeeds(t *testing.T) {
 		{2, true, "a b:learner,damaged c", "", NeedNone, NeedRepair},
 		{2, true, "a b:learner,damaged c", "b>c", NeedNone, NeedNone},
 
+		// A replica whose machine has stopped still stores writes, so it lets another node stop. It cannot serve.
+		{3, true, "a b c:machine-stopped", "", NeedNone, NeedRepair},
+		{3, true, "a b c:machine-stopped,learner", "", NeedNone, NeedRepair},
+		{3, true, "a b c:machine-stopped,learner,behind", "", NeedWrites, NeedRepair},
+		{3, true, "a b c:machine-stopped,learner,damaged", "", NeedWrites, NeedRepair},
+		{3, true, "a b c:machine-stopped,learner,down", "", NeedWrites, NeedRepair},
+		{3, true, "a b c:machine-stopped,stopping", "", NeedWrites, NeedRepair},
+		{3, true, "a:machine-stopped b c:machine-stopped", "", NeedMachine, NeedMachine},
+
+		// It goes like any other spare replica, unless the partition has bad data.
+		{3, true, "a b:machine-stopped,learner c d", "", NeedNone, NeedNone},
+		{3, true, "a b:machine-stopped,learner,drain c", "", NeedNone, NeedNone},
+		{3, true, "a b:machine-stopped,learner c", "", NeedNone, NeedReplacement},
+		{3, true, "a b:machine-stopped,learner,damaged c d", "", NeedNone, NeedRepair},
+		{3, true, "a b:machine-stopped,learner c d e:damaged", "", NeedNone, NeedRepair},
+		{1, true, "a:machine-stopped b:machine-stopped", "", NeedNone, NeedMachine},
+
 		// An unfinished copy goes, unless it may be all that remains.
 		{3, true, "a b:learner", ">b", NeedNone, NeedNone},
 		{3, true, "a:down b:learner", ">b", NeedNone, NeedLastCopy},
@@ -118,6 +139,16 @@ func TestNeeds(t *testing.T) {
 		}
 		if got := topo.Needs(p, "b", AbsenceUnassign); got != test.unassign {
 			t.Errorf("%s: an unassignment: got %q, want %q", name, got, test.unassign)
+		}
+	}
+}
+
+func TestNeeds_HaltsARolloutAtAStoppedMachine(t *testing.T) {
+	t.Parallel()
+	topo, p := sparePartition(t, 3, true, "a b c:machine-stopped,learner", "")
+	for node, want := range map[string]Need{"b": NeedWrites, "c": NeedNone} {
+		if got := topo.Needs(p, node, AbsencePlannedStop); got != want {
+			t.Errorf("a planned stop of %s: got %q, want %q", node, got, want)
 		}
 	}
 }
