@@ -220,7 +220,7 @@ func TestPage_ShowsVersions(t *testing.T) {
 	browser := newChromium(t)
 	pageURL, _ := serveDashboard(t, newTestHandler(newUpgradedNode()))
 	page := browser.open(pageURL)
-	page.await(shows("#cluster-version", "5, ready for 6") + " && " + shows("#nodes tr", "0.2.0 (5–6)"))
+	page.await(shows("#cluster-version", "6, ready for 7") + " && " + shows("#nodes tr", "0.2.0 (6–7)"))
 }
 
 // checkFits fails the test if the page or one of its elements is wider than its space.

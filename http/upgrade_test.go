@@ -5,13 +5,13 @@ import (
 	"testing"
 )
 
-// newUpgradedNode returns a cluster of version 5 whose nodes all run a release that also supports version 6.
+// newUpgradedNode returns a cluster of version 6 whose nodes all run a release that also supports version 7.
 func newUpgradedNode() *fakeNode {
 	f := newFakeNode()
 	for _, number := range []int{1, 2} {
 		registration := registerNode(number)
 		registration.Node.Release = "0.2.0"
-		registration.Node.MaxClusterVersion = 6
+		registration.Node.MaxClusterVersion = 7
 		f.commit(registration)
 	}
 	return f
@@ -21,10 +21,10 @@ func TestUpgrade_ReportsHighestClusterVersion(t *testing.T) {
 	t.Parallel()
 	h := newTestHandler(newUpgradedNode())
 	for _, tc := range []struct{ path, want string }{
-		{"/status", `"cluster_version":5,"highest_cluster_version":6`},
-		{"/nodes", `"release":"0.2.0","min_cluster_version":5,"max_cluster_version":6`},
-		{"/metrics", "clusterkit_cluster_version 5\n"},
-		{"/metrics", "clusterkit_cluster_version_highest 6\n"},
+		{"/status", `"cluster_version":6,"highest_cluster_version":7`},
+		{"/nodes", `"release":"0.2.0","min_cluster_version":6,"max_cluster_version":7`},
+		{"/metrics", "clusterkit_cluster_version 6\n"},
+		{"/metrics", "clusterkit_cluster_version_highest 7\n"},
 	} {
 		if body := get(h, tc.path).Body.String(); !strings.Contains(body, tc.want) {
 			t.Errorf("%s: got %.600s, want %s", tc.path, body, tc.want)

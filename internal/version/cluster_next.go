@@ -3,5 +3,5 @@
 package version
 
 // maxCluster is the newest cluster version of the test build, which stands in for a future release.
-// Never run this build on real data: no release will read its version 6.
-const maxCluster = 6
+// Never run this build on real data: no release will read its version 7.
+const maxCluster = 7
