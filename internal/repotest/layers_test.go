@@ -55,7 +55,7 @@ var layers = []layer{
 		"storage/...  wal  machine/statedir",
 	}},
 	{name: "tables: engine", dir: "replica/internal", pure: true, rows: []string{
-		"engine  diskspace  machine/progress  scrub/schedule",
+		"engine  diskspace  machine/progress  machine/verdict  scrub/schedule",
 		"tablestate",
 		"replication",
 		"tablestate/history  tablestate/locks  tablestate/rowcache  " +

@@ -10,7 +10,8 @@ const (
 	AbsenceStop Absence = iota + 1
 	// AbsenceUnassign means that the replica is removed from the topology, so that its node deletes the data.
 	AbsenceUnassign
-	// AbsencePlannedStop is an AbsenceStop that first waits for the lagging replicas, which rejoin for it.
+	// AbsencePlannedStop is an AbsenceStop that first waits for the lagging replicas, which rejoin for it. It does not
+	// count on replicas whose machine has stopped, so that the rollout of a faulty build halts.
 	AbsencePlannedStop
 )
 
@@ -65,17 +66,18 @@ func (t *Topology) Needs(p *Partition, nodeID string, absence Absence) Need {
 	var remaining, standby int
 	var othersHaveBadData, othersHaveStopped bool
 	for _, other := range p.Replicas {
-		switch n := t.Node(other.Node); {
+		n := t.Node(other.Node)
+		storesWrites := n.Stays() && n.Impairment != ImpairmentDiskStuck && n.Impairment != ImpairmentStoreDown
+		switch {
 		case n.ID == nodeID:
 		case other.HasBadData():
 			othersHaveBadData = true
 		case other.MachineStopped && !ignoresMachines:
 			othersHaveStopped = true
-			// It still stores writes. A restart that asks first is refused all the same, so that a rollout halts.
-			if absence == AbsenceStop && n.Stays() && (other.State == ReplicaInSync || other.isStandby()) {
+			if absence == AbsenceStop && storesWrites && (other.State == ReplicaInSync || other.isStandby()) {
 				standby++
 			}
-		case !n.Stays() || n.Impairment == ImpairmentDiskStuck || n.Impairment == ImpairmentStoreDown:
+		case !storesWrites:
 		case other.State == ReplicaInSync, absence == AbsencePlannedStop && other.State == ReplicaLagging &&
 			!other.FallingBehind && n.Impairment != ImpairmentDiskFull:
 			remaining++

@@ -117,6 +117,7 @@ func TestNeeds(t *testing.T) {
 		{3, true, "a b c:machine-stopped,learner,behind", "", NeedWrites, NeedRepair},
 		{3, true, "a b c:machine-stopped,learner,damaged", "", NeedWrites, NeedRepair},
 		{3, true, "a b c:machine-stopped,learner,down", "", NeedWrites, NeedRepair},
+		{3, true, "a b c:machine-stopped,stuck", "", NeedWrites, NeedRepair},
 		{3, true, "a b c:machine-stopped,stopping", "", NeedWrites, NeedRepair},
 		{3, true, "a:machine-stopped b c:machine-stopped", "", NeedMachine, NeedMachine},
 
@@ -149,6 +150,9 @@ func TestNeeds_HaltsARolloutAtAStoppedMachine(t *testing.T) {
 	for node, want := range map[string]Need{"b": NeedWrites, "c": NeedNone} {
 		if got := topo.Needs(p, node, AbsencePlannedStop); got != want {
 			t.Errorf("a planned stop of %s: got %q, want %q", node, got, want)
+		}
+		if got := topo.SafeToStop(node); got.Safe != (want == NeedNone) {
+			t.Errorf("got %+v, want %q", got, want)
 		}
 	}
 }

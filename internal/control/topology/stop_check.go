@@ -1,6 +1,9 @@
 package topology
 
-import "fmt"
+import (
+	"cmp"
+	"fmt"
+)
 
 // StopCheck reports whether a node can be stopped safely.
 type StopCheck struct {
@@ -20,7 +23,7 @@ const maxStopReasons = 20
 // stopped. The node must also not be part of a move that relocates data.
 func (t *Topology) SafeToStop(nodeID string) StopCheck {
 	return t.checkStop(nodeID, func(p *Partition) string {
-		need := t.Needs(p, nodeID, AbsenceStop)
+		need := cmp.Or(t.Needs(p, nodeID, AbsenceStop), t.Needs(p, nodeID, AbsencePlannedStop))
 		if need == NeedNone && p.Move != nil && !p.Move.RoleOnly && (p.Move.From == nodeID || p.Move.To == nodeID) {
 			return "is being moved"
 		}

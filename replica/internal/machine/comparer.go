@@ -48,7 +48,7 @@ func (c *comparer) run() {
 	var attempts int
 	var pauseEnd time.Time
 	for r.machine.Checksums && wakeup.Sleep(r.ctx, monitorInterval) {
-		if r.durableState().Checks.Standing == statedir.Uncompared && r.isAccepted() {
+		if r.isAccepted() {
 			_ = c.recordChecks((*statedir.Checks).Accept) // The next round tries again.
 		}
 		if c.dueNodes() == nil || time.Now().Before(pauseEnd) || m.comparing.Acquire(r.ctx, 1) != nil {

@@ -196,6 +196,9 @@ func (a *applier) proceedUncompared() error {
 
 // isAccepted reports whether an uncompared build has run for rollbackTime, or an operator has deleted the old states.
 func (r *replica) isAccepted() bool {
+	if r.durableState().Checks.Standing != statedir.Uncompared {
+		return false
+	}
 	warnings := r.manager.asideWarnings.Load()
 	return time.Since(r.manager.started) >= rollbackTime ||
 		(warnings != nil && len(*warnings) == 0 && !statedir.HasReason(r.machine.path, reasonUncompared))

@@ -165,9 +165,15 @@ func (l *leader) unavailableLocked(t *topology.Topology) protocol.Response {
 		return protocol.Response{}
 	}
 	p := t.Partitions[r.partition]
-	isIntactPeer := func(other topology.Replica) bool { return other.Node != p.Primary && other.Intact() }
+	isStop := func(problem topology.ServiceProblem) bool { return problem.Kind == topology.ProblemMachineStopped }
+	mayTakeOver := func(other topology.Replica) bool {
+		// A mark without a problem is that of a pending replica; see comparer.mustYield.
+		yields := other.MachineStopped && t.Active(other.Node) &&
+			!slices.ContainsFunc(t.Node(other.Node).Problems, isStop)
+		return other.Node != p.Primary && (other.Intact() || yields)
+	}
 	mayCopy := r.phase == PhaseCopying && r.copier.failures.unoffered < conclusiveCopies
-	if slices.ContainsFunc(p.Replicas, isIntactPeer) || mayCopy || l.mayDiscardLocked(p) {
+	if slices.ContainsFunc(p.Replicas, mayTakeOver) || mayCopy || l.mayDiscardLocked(p) {
 		return refusal(protocol.StatusRedirect, "the %v %s", r, problem)
 	}
 	return refusal(protocol.StatusMachineStopped, "the %v %s, and no other replica can take over: %s",

@@ -54,6 +54,9 @@ func (r *replica) isWorking() bool {
 // stop ends a replica that has applied its whole log. A machine that has failed never gets that far.
 func (a *applier) stop() {
 	defer a.cancel()
+	if a.isAccepted() {
+		_ = a.amendChecks((*statedir.Checks).Accept) // After a failure, the stop only saves nothing.
+	}
 	// Replicas that differ cannot vouch for each other, so the next build needs their checksums.
 	checks := a.dir.Manifest().Checks
 	if !checks.IsSuspect() || (checks.Standing == statedir.Trusted && a.machine.Checksums) {

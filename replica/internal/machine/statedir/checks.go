@@ -31,13 +31,15 @@ type Checks struct {
 	Rollout int `json:"rollout,omitempty"`
 	// IsRollback means that Build is the last binary but one, or follows a binary that could not serve.
 	IsRollback bool `json:"is_rollback,omitempty"`
+	// WasContradicted means that the last verdict before Build was Contradicted.
+	WasContradicted bool `json:"was_contradicted,omitempty"`
 
 	// DoubtedAt is a command after which the states have to be compared, or 0.
 	DoubtedAt uint64 `json:"doubted_at,omitempty"`
 	// ChecksumDiffers describes the difference that the last comparison has found, or is empty. NeedsRepair describes
 	// one that no comparison can end.
 	ChecksumDiffers string `json:"checksum_differs,omitempty"`
-	NeedsRepair     string `json:"result_differs,omitempty"`
+	NeedsRepair     string `json:"needs_repair,omitempty"`
 	// RepairedAt is the last command that any replica had applied at the last repair. Results up to it may differ.
 	RepairedAt uint64 `json:"repaired_at,omitempty"`
 }
@@ -47,21 +49,20 @@ func (c Checks) Under(build uint64) Checks {
 	if build == c.Build {
 		return c
 	}
+	c.WasContradicted = c.Standing == Contradicted || c.MayBeSpoiled()
 	c.IsRollback = !c.Standing.Serves() || (build == c.PreviousBuild && !c.IsRollback)
 	c.Standing, c.Build, c.PreviousBuild, c.Rollout = Pending, build, c.Build, c.Rollout+1
 	return c
 }
 
-// MayBeSpoiled reports whether a pending state has differed under the binary that was rolled back.
-func (c Checks) MayBeSpoiled() bool {
-	return c.Standing == Pending && c.IsRollback && c.ChecksumDiffers != ""
-}
+// MayBeSpoiled reports whether a pending state may have the changes of a faulty build.
+func (c Checks) MayBeSpoiled() bool { return c.Standing == Pending && c.WasContradicted }
 
 // Replacing is Under for a copy that replaces a state with the checks own. The replica keeps its place in the rollout.
 func (c Checks) Replacing(own Checks) Checks {
 	if c.Build != own.Build {
-		c.Standing, c.Build, c.PreviousBuild = Pending, own.Build, own.PreviousBuild
-		c.Rollout, c.IsRollback = own.Rollout, own.IsRollback
+		c = c.Under(own.Build)
+		c.PreviousBuild, c.Rollout, c.IsRollback = own.PreviousBuild, own.Rollout, own.IsRollback
 	}
 	return c
 }

@@ -18,16 +18,19 @@ type Survey struct {
 
 // Add counts the answer of a peer. own describes the pending replica.
 func (s *Survey) Add(own, peer Answer) {
-	isUntouched := (peer.Standing == statedir.Pending && !peer.Differs()) || (peer.HasSavedChecksum && peer.HasStopped)
+	// A replica that has failed the test of its saved checksum has not opened its state.
+	isClosed := peer.Standing == statedir.Contradicted && peer.HasStopped
+	isUntouched := (peer.Standing == statedir.Pending || isClosed) && !peer.WasContradicted
 	s.HasBetterState = s.HasBetterState || (own.MayBeSpoiled() && isUntouched)
 	switch {
 	case peer.Problem != "":
 		s.LacksAnswer = true
 	case peer.ChecksumVersion != own.ChecksumVersion:
+	case isClosed && peer.IsRollback: // The build before may be the cause.
 	case peer.Standing == statedir.Contradicted:
 		if peer.SharesRollout(own.Checks) {
 			s.HasBuildFailed = true
-			s.HasBuildDiffered = s.HasBuildDiffered || (!peer.HasStopped && !own.IsRollback)
+			s.HasBuildDiffered = s.HasBuildDiffered || (!isClosed && !own.IsRollback)
 		}
 	case peer.HasStopped:
 	case peer.canVouchFor(own):
