@@ -53,7 +53,7 @@ const (
 
 	// opensLess reads the index from its file, but not the marks, as if that field had been renamed.
 	opensLess
-	// erases is opensLess, and also deletes the marks from its file at once.
+	// erases is opensLess, and also deletes the marks from its file.
 	erases
 	// savesLess leaves the marks out of its file.
 	savesLess

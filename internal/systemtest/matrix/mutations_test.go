@@ -246,7 +246,7 @@ var mutations = []mutation{
 	},
 	{
 		defect: "a state serves under a new binary without a comparison",
-		edits:  []edit{{"replica/internal/machine/statedir/checks.go", "= build, Pending", "= build, Trusted"}},
+		edits:  []edit{{"replica/internal/machine/new_build.go", "; !r.machine.Checksums {", "; true {"}},
 		cell:   "synced-machines/rollout-opens-less/3-nodes", symptom: "writes are missing before the rollback",
 	},
 	{

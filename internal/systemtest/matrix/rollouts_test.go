@@ -99,7 +99,7 @@ func faultySurge(bug machineBug) func(*world) {
 	}
 }
 
-// changeResults deploys a build whose states are the same as before. Nothing may hold up its rollout, a new node next
+// changeResults deploys a build whose states are the same as before. Nothing may block its rollout, a new node next
 // to both builds, or its rollback.
 func changeResults(w *world) {
 	all := w.cluster.Running()
