@@ -8,6 +8,7 @@ import (
 
 	"github.com/skshohagmiah/clusterkit/internal/control/topology"
 	"github.com/skshohagmiah/clusterkit/replica/internal/machine/statedir"
+	"github.com/skshohagmiah/clusterkit/replica/internal/machine/verdict"
 )
 
 // Last copies
@@ -52,9 +53,9 @@ func predatesLoss(dir *statedir.Dir, p *topology.Partition) bool {
 
 // keepIfLastCopy sets the state aside if another replica's snapshot may lack some of its commands, or if the checks of
 // that snapshot show that it may have applied them in another way.
-func (a *applier) keepIfLastCopy(replacement statedir.Checks) error {
+func (a *applier) keepIfLastCopy(replacement verdict.Checks) error {
 	own := a.durableState().Checks
-	isLessCertain := replacement.Standing != statedir.Trusted && replacement.Standing != own.Standing
+	isLessCertain := replacement.Standing != verdict.Trusted && replacement.Standing != own.Standing
 	if a.hasState() && (isLessCertain || replacement.Difference() != own.Difference()) {
 		return a.setAside(reasonDifference)
 	}

@@ -11,7 +11,6 @@ import (
 	"github.com/skshohagmiah/clusterkit/internal/util/guard"
 	"github.com/skshohagmiah/clusterkit/replica/internal/format"
 	"github.com/skshohagmiah/clusterkit/replica/internal/kv"
-	"github.com/skshohagmiah/clusterkit/replica/internal/machine/statedir"
 	"github.com/skshohagmiah/clusterkit/replica/internal/machine/verdict"
 )
 
@@ -147,7 +146,7 @@ func (in *inspected) acceptVerdict(ctx context.Context, v verdict.Verdict) error
 	if in.answer.Partitions == 0 {
 		return errors.New("it has no snapshot") // The retries of the saver report and replace the state.
 	}
-	err := r.comparer.recordChecks(func(checks *statedir.Checks) {
+	err := r.comparer.recordChecks(func(checks *verdict.Checks) {
 		if r.copier.installed.Load() != in.copiesBefore {
 			return
 		}

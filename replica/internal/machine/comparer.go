@@ -49,7 +49,7 @@ func (c *comparer) run() {
 	var pauseEnd time.Time
 	for r.machine.Checksums && wakeup.Sleep(r.ctx, monitorInterval) {
 		if r.isAccepted() {
-			_ = c.recordChecks((*statedir.Checks).Accept) // The next round tries again.
+			_ = c.recordChecks((*verdict.Checks).Accept) // The next round tries again.
 		}
 		if c.dueNodes() == nil || time.Now().Before(pauseEnd) || m.comparing.Acquire(r.ctx, 1) != nil {
 			continue
@@ -72,14 +72,14 @@ func (c *comparer) dueNodes() []string {
 	checks, isApplying := r.state.Checks, r.phase == PhaseApplying && r.hasCaughtUp && r.faultLocked() == nil
 	r.mu.Unlock()
 	isDoubted := checks.DoubtedAt != 0 && checks.Standing.Serves()
-	isSettled := checks.Standing == statedir.Trusted && checks.ChecksumDiffers == "" && !isDoubted
+	isSettled := checks.Standing == verdict.Trusted && checks.ChecksumDiffers == "" && !isDoubted
 	if isSettled || !isApplying || r.partitionIn(t).Primary == "" {
 		return nil
 	}
 	nodes := append(comparableNodes(t, r.machine.record, r.partition), r.manager.host.ID())
 	nodes = slices.Compact(slices.Sorted(slices.Values(nodes)))
 	// A node that has come or gone may change the last verdict.
-	if checks.Standing == statedir.Pending || (len(nodes) > 1 && (isDoubted || !slices.Equal(nodes, c.comparedWith))) {
+	if checks.Standing == verdict.Pending || (len(nodes) > 1 && (isDoubted || !slices.Equal(nodes, c.comparedWith))) {
 		return nodes
 	}
 	return nil
@@ -89,7 +89,7 @@ func (c *comparer) dueNodes() []string {
 func (c *comparer) compare() error {
 	r, self := c.replica, c.replica.manager.host.ID()
 	nodes, reference := c.dueNodes(), ""
-	if nodes != nil && r.durableState().Checks.Standing == statedir.Pending {
+	if nodes != nil && r.durableState().Checks.Standing == verdict.Pending {
 		if reference = c.surveyPeers().Reference; reference == "" {
 			return c.reopen()
 		}
@@ -130,9 +130,9 @@ func (c *comparer) reopen() error {
 // same, because an operator may choose its state.
 func (c *comparer) faultLocked() *fault {
 	switch r := c.replica; {
-	case r.hasStandingLocked(statedir.Contradicted):
+	case r.hasStandingLocked(verdict.Contradicted):
 		return &fault{text: r.state.Checks.ChecksumDiffers, cause: errContradicted}
-	case r.hasStandingLocked(statedir.Pending) && c.ownProblem != "":
+	case r.hasStandingLocked(verdict.Pending) && c.ownProblem != "":
 		return &fault{text: "its new build cannot be compared: " + c.ownProblem}
 	}
 	return nil
@@ -145,7 +145,7 @@ func (c *comparer) mustYield(t *topology.Topology, p *topology.Partition, own *t
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	isNeeded := own.State != topology.ReplicaInSync && p.InSync() < t.MinInSyncReplicas(p)
-	return r.hasStandingLocked(statedir.Pending) && (isNeeded || (own.Node == p.Primary && r.phase == PhaseApplying))
+	return r.hasStandingLocked(verdict.Pending) && (isNeeded || (own.Node == p.Primary && r.phase == PhaseApplying))
 }
 
 // describe returns the fields of an Answer that need no snapshot.
@@ -161,13 +161,13 @@ func (r *replica) describe() verdict.Answer {
 		answer.ChecksumVersion = r.machine.ChecksumVersion
 	}
 	if r.fault != nil && errors.Is(r.fault.cause, errContradicted) && r.hasSavedChecksum && r.instance == nil {
-		answer.Checks.Standing, answer.Checks.ChecksumDiffers = statedir.Contradicted, r.fault.text
+		answer.Checks.Standing, answer.Checks.ChecksumDiffers = verdict.Contradicted, r.fault.text
 	}
 	return answer
 }
 
 // amendChecks durably changes what is known about the current state, if there is one.
-func (a *applier) amendChecks(change func(*statedir.Checks)) error {
+func (a *applier) amendChecks(change func(*verdict.Checks)) error {
 	if !a.hasState() {
 		return nil
 	}
@@ -189,7 +189,7 @@ func (a *applier) amendChecks(change func(*statedir.Checks)) error {
 }
 
 // recordChecks is amendChecks for any goroutine but the applier.
-func (c *comparer) recordChecks(change func(*statedir.Checks)) (err error) {
+func (c *comparer) recordChecks(change func(*verdict.Checks)) (err error) {
 	busy := c.replica.runErrand(c.replica.ctx, func(a *applier) error {
 		err = a.amendChecks(change)
 		return nil

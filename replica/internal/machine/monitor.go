@@ -11,7 +11,7 @@ import (
 	"github.com/skshohagmiah/clusterkit/internal/util/wakeup"
 	"github.com/skshohagmiah/clusterkit/replica/internal/engine"
 	"github.com/skshohagmiah/clusterkit/replica/internal/machine/progress"
-	"github.com/skshohagmiah/clusterkit/replica/internal/machine/statedir"
+	"github.com/skshohagmiah/clusterkit/replica/internal/machine/verdict"
 	"github.com/skshohagmiah/clusterkit/replica/internal/server"
 	"github.com/skshohagmiah/clusterkit/replica/internal/tablestate"
 )
@@ -235,7 +235,7 @@ func (r *replica) observe(elapsed time.Duration, costs map[string]time.Duration)
 func (r *replica) health(p *topology.Partition, own *topology.Replica) (health server.MachineHealth, cause fault) {
 	r.mu.Lock()
 	f, phase, parent := cmp.Or(r.faultLocked(), r.comparer.faultLocked()), r.phase, r.awaitedParent
-	hasCaughtUp := r.hasCaughtUp && !r.hasStandingLocked(statedir.Pending) && !r.comparer.isRepairSource.Load()
+	hasCaughtUp := r.hasCaughtUp && !r.hasStandingLocked(verdict.Pending) && !r.comparer.isRepairSource.Load()
 	copyProblem := cmp.Or(r.copier.failures.problem, "it is copying a snapshot")
 	behind := max(r.feed.lag(), time.Duration(r.feed.backlog())*r.commandTime)
 	r.mu.Unlock()

@@ -37,28 +37,28 @@ var errContradicted = errors.New("this build does not reproduce the checksum of 
 	"roll back, or raise WithChecksumVersion if the change is intended")
 
 // underThisBuild returns what the stored checks of a state mean in this process.
-func (r *replica) underThisBuild(checks statedir.Checks) statedir.Checks {
+func (r *replica) underThisBuild(checks verdict.Checks) verdict.Checks {
 	if !r.machine.isDeclared() {
 		return checks
 	}
 	if checks = checks.Under(r.manager.config.Build); !r.machine.Checksums {
-		checks.Standing = statedir.Trusted
+		checks.Standing = verdict.Trusted
 	}
 	return checks
 }
 
 // hasStandingLocked reports whether the replica runs a state with a standing.
-func (r *replica) hasStandingLocked(standing statedir.Standing) bool {
+func (r *replica) hasStandingLocked(standing verdict.Standing) bool {
 	return r.machine.isDeclared() && r.state.Partitions != 0 && r.state.Checks.Standing == standing
 }
 
 // openUnderThisBuild is openInstance, with the precautions that a pending state needs.
 func (a *applier) openUnderThisBuild() error {
 	// The next start must know that this binary may have changed the files.
-	if err := a.amendChecks(func(*statedir.Checks) {}); err != nil {
+	if err := a.amendChecks(func(*verdict.Checks) {}); err != nil {
 		return err
 	}
-	if a.dir.Manifest().Checks.Standing != statedir.Pending {
+	if a.dir.Manifest().Checks.Standing != verdict.Pending {
 		return a.openInstance()
 	}
 	if peers := a.comparer.surveyPeers(); peers.Reference != "" {
@@ -72,11 +72,11 @@ func (a *applier) openUnderThisBuild() error {
 	}
 	if isSound {
 		a.hasPassedAlone = true
-		err = a.amendChecks(func(checks *statedir.Checks) {
+		err = a.amendChecks(func(checks *verdict.Checks) {
 			if checks.MayBeSpoiled() {
 				checks.ChecksumDiffers = ""
 			}
-			checks.Standing, checks.DoubtedAt = statedir.Trusted, a.dir.Manifest().Index // It may have missed commands.
+			checks.Standing, checks.DoubtedAt = verdict.Trusted, a.dir.Manifest().Index // It may have missed commands.
 		})
 		return cmp.Or(err, errReopen)
 	}
@@ -102,6 +102,7 @@ func (a *applier) openUnderThisBuild() error {
 func (c *comparer) surveyPeers() (survey verdict.Survey) {
 	r, m := c.replica, c.replica.manager
 	t, own := m.host.Topology(), r.describe()
+	own.Checks = r.durableState().Checks // It is still pending, even if it has failed a test.
 	if r.partition >= len(t.Partitions) {
 		return verdict.Survey{LacksAnswer: true}
 	}
@@ -191,12 +192,12 @@ func (a *applier) proceedUncompared() error {
 		return err
 	}
 	a.hasPassedAlone = false
-	return a.amendChecks(func(checks *statedir.Checks) { checks.Standing = statedir.Uncompared })
+	return a.amendChecks(func(checks *verdict.Checks) { checks.Standing = verdict.Uncompared })
 }
 
 // isAccepted reports whether an uncompared build has run for rollbackTime, or an operator has deleted the old states.
 func (r *replica) isAccepted() bool {
-	if r.durableState().Checks.Standing != statedir.Uncompared {
+	if r.durableState().Checks.Standing != verdict.Uncompared {
 		return false
 	}
 	warnings := r.manager.asideWarnings.Load()

@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"github.com/skshohagmiah/clusterkit/internal/control/topology"
-	"github.com/skshohagmiah/clusterkit/replica/internal/machine/statedir"
+	"github.com/skshohagmiah/clusterkit/replica/internal/machine/verdict"
 	"github.com/skshohagmiah/clusterkit/replica/internal/server"
 )
 
@@ -65,7 +65,7 @@ func (r *replica) problem(p *topology.Partition) (problem topology.ServiceProble
 		problem.Failures = r.copier.failures.rounds
 	case isPrimary && r.phase == PhaseMigrating && time.Since(r.migratingSince) > migrationReportDelay:
 		problem.Kind, problem.Error = topology.ProblemMachineBlocked, "it is migrating to a new version: wait for that"
-	case isPrimary && r.hasStandingLocked(statedir.Pending):
+	case isPrimary && r.hasStandingLocked(verdict.Pending):
 		if time.Since(r.leader.role.since) > migrationReportDelay {
 			problem.Kind, problem.Error = topology.ProblemMachineBlocked, "it "+awaitsComparison
 		}

@@ -13,7 +13,7 @@ import (
 	"github.com/skshohagmiah/clusterkit/replica/internal/format"
 	"github.com/skshohagmiah/clusterkit/replica/internal/kv"
 	"github.com/skshohagmiah/clusterkit/replica/internal/machine/progress"
-	"github.com/skshohagmiah/clusterkit/replica/internal/machine/statedir"
+	"github.com/skshohagmiah/clusterkit/replica/internal/machine/verdict"
 	"github.com/skshohagmiah/clusterkit/replica/internal/protocol"
 )
 
@@ -154,7 +154,7 @@ func (l *leader) unavailableLocked(t *topology.Topology) protocol.Response {
 		return refusal(protocol.StatusOverloaded, "the %v %s", r, slowRead)
 	case r.phase != PhaseApplying:
 		return refusal(protocol.StatusOverloaded, "the %v is %s", r, r.phase)
-	case r.hasStandingLocked(statedir.Pending):
+	case r.hasStandingLocked(verdict.Pending):
 		return refusal(protocol.StatusOverloaded, "the %v %s", r, awaitsComparison)
 	case r.awaitsUpgradeLocked(t):
 		return refusal(protocol.StatusOverloaded, "the %v is about to migrate", r)

@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"github.com/skshohagmiah/clusterkit/internal/control/topology"
-	"github.com/skshohagmiah/clusterkit/replica/internal/machine/statedir"
+	"github.com/skshohagmiah/clusterkit/replica/internal/machine/verdict"
 	"github.com/skshohagmiah/clusterkit/replica/internal/server"
 )
 
@@ -69,7 +69,7 @@ func (r *replica) readyObstacle(t *topology.Topology, p *topology.Partition, own
 		return `has stopped, and works on another node: see "clusterkit status", and roll back or fix the build`
 	case worksElsewhere && time.Since(r.bypassedAt) < probationTime:
 		return "has passed a failing command only through a copy: see the node's log, and roll back or fix the build"
-	case !hasFault && r.hasStandingLocked(statedir.Pending) && r.phase != PhaseCopying:
+	case !hasFault && r.hasStandingLocked(verdict.Pending) && r.phase != PhaseCopying:
 		return awaitsComparison
 	case !hasFault && isPreparing, worksElsewhere && canCatchUp && health != server.MachinesSound:
 		return "has not caught up with its log"

@@ -9,6 +9,7 @@ import (
 	"github.com/skshohagmiah/clusterkit/internal/control/topology"
 	"github.com/skshohagmiah/clusterkit/internal/util/wakeup"
 	"github.com/skshohagmiah/clusterkit/replica/internal/machine/statedir"
+	"github.com/skshohagmiah/clusterkit/replica/internal/machine/verdict"
 )
 
 // Repairs
@@ -92,8 +93,8 @@ func (in *inspected) becomeSource(ctx context.Context, index uint64) error {
 		return err
 	}
 	in.replica.comparer.isRepairSource.Store(true)
-	return in.replica.comparer.recordChecks(func(checks *statedir.Checks) {
-		checks.Standing, checks.NeedsRepair, checks.ChecksumDiffers = statedir.Trusted, checks.Difference(), ""
+	return in.replica.comparer.recordChecks(func(checks *verdict.Checks) {
+		checks.Standing, checks.NeedsRepair, checks.ChecksumDiffers = verdict.Trusted, checks.Difference(), ""
 	})
 }
 

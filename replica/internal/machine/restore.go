@@ -12,6 +12,7 @@ import (
 	"github.com/skshohagmiah/clusterkit/replica/internal/format"
 	"github.com/skshohagmiah/clusterkit/replica/internal/kv"
 	"github.com/skshohagmiah/clusterkit/replica/internal/machine/statedir"
+	"github.com/skshohagmiah/clusterkit/replica/internal/machine/verdict"
 	"github.com/skshohagmiah/clusterkit/replica/internal/protocol"
 )
 
@@ -156,7 +157,7 @@ func (a *applier) replaceState(permit *discardPermit) error {
 // restartLog makes the primary's directory the start of a new history, whatever it holds.
 func (a *applier) restartLog(permit *discardPermit) error {
 	if a.dir.Manifest() == nil {
-		if err := a.createEmptyState(permit.shard.Count, statedir.Checks{Build: a.manager.config.Build}); err != nil {
+		if err := a.createEmptyState(permit.shard.Count, verdict.Checks{Build: a.manager.config.Build}); err != nil {
 			return err
 		}
 	}
@@ -235,14 +236,14 @@ func (r *replica) isInSync(t *topology.Topology) bool {
 
 // firstChecks returns the checks of the state at which the log starts. It is pending if the replica comes late,
 // because another binary may have run the machine until now.
-func (a *applier) firstChecks() statedir.Checks {
+func (a *applier) firstChecks() verdict.Checks {
 	if a.log.lacks(format.CommandLog.IsUsed) || (a.isInSync(a.manager.host.Topology()) && a.log.endsAt(0)) {
-		return statedir.Checks{Build: a.manager.config.Build}
+		return verdict.Checks{Build: a.manager.config.Build}
 	}
-	return statedir.Checks{Build: a.manager.config.Build, Standing: statedir.Pending}
+	return verdict.Checks{Build: a.manager.config.Build, Standing: verdict.Pending}
 }
 
-func (a *applier) createEmptyState(partitions int, checks statedir.Checks) error {
+func (a *applier) createEmptyState(partitions int, checks verdict.Checks) error {
 	temp, err := a.temps.create()
 	if err != nil {
 		return err

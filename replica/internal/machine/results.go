@@ -5,7 +5,7 @@ import (
 	"time"
 
 	"github.com/skshohagmiah/clusterkit/replica/internal/format"
-	"github.com/skshohagmiah/clusterkit/replica/internal/machine/statedir"
+	"github.com/skshohagmiah/clusterkit/replica/internal/machine/verdict"
 	"github.com/skshohagmiah/clusterkit/replica/internal/protocol"
 	"github.com/skshohagmiah/clusterkit/replica/internal/router"
 	"github.com/skshohagmiah/clusterkit/replica/internal/wire"
@@ -56,9 +56,9 @@ func (a *applier) compareResults(element *format.Command) error {
 	if a.hasPassedAlone && !a.hasCaughtUp { // The saved checksum is from before this command.
 		return a.proceedUncompared()
 	}
-	return a.amendChecks(func(checks *statedir.Checks) {
+	return a.amendChecks(func(checks *verdict.Checks) {
 		// The only replica has nobody to ask. If its binary has not changed either, Apply is not deterministic.
-		isAlone := len(a.partitionIn(a.manager.host.Topology()).Replicas) == 1 && checks.Standing == statedir.Trusted
+		isAlone := len(a.partitionIn(a.manager.host.Topology()).Replicas) == 1 && checks.Standing == verdict.Trusted
 		if a.machine.Checksums && !isAlone {
 			checks.DoubtedAt = command
 		} else if !checks.Differs() {

@@ -8,6 +8,7 @@ import (
 	"github.com/skshohagmiah/clusterkit/internal/util/guard"
 	"github.com/skshohagmiah/clusterkit/internal/util/wakeup"
 	"github.com/skshohagmiah/clusterkit/replica/internal/machine/statedir"
+	"github.com/skshohagmiah/clusterkit/replica/internal/machine/verdict"
 )
 
 // The checkpoint of a graceful stop
@@ -55,11 +56,11 @@ func (r *replica) isWorking() bool {
 func (a *applier) stop() {
 	defer a.cancel()
 	if a.isAccepted() {
-		_ = a.amendChecks((*statedir.Checks).Accept) // After a failure, the stop only saves nothing.
+		_ = a.amendChecks((*verdict.Checks).Accept) // After a failure, the stop only saves nothing.
 	}
 	// Replicas that differ cannot vouch for each other, so the next build needs their checksums.
 	checks := a.dir.Manifest().Checks
-	if !checks.IsSuspect() || (checks.Standing == statedir.Trusted && a.machine.Checksums) {
+	if !checks.IsSuspect() || (checks.Standing == verdict.Trusted && a.machine.Checksums) {
 		a.checkpoints.takeForStop()
 		a.recordStopChecksum()
 	}

@@ -17,6 +17,7 @@ import (
 
 	"github.com/skshohagmiah/clusterkit/internal/util/fsutil"
 	"github.com/skshohagmiah/clusterkit/internal/version"
+	"github.com/skshohagmiah/clusterkit/replica/internal/machine/verdict"
 )
 
 // An archive is a directory as one sequence of bytes: the length of the header in four big-endian bytes, the checksum
@@ -50,8 +51,8 @@ type State struct {
 	// NeedsPrune means that the state may have the keys of other partitions.
 	NeedsPrune bool `json:"needs_prune,omitempty"`
 	// Upgrades counts the versions that the state has had before its present one.
-	Upgrades int    `json:"upgrades,omitempty"`
-	Checks   Checks `json:"checks,omitzero"`
+	Upgrades int            `json:"upgrades,omitempty"`
+	Checks   verdict.Checks `json:"checks,omitzero"`
 }
 
 // Version returns the application's version of the state. A new state has version 1.

@@ -1,7 +1,5 @@
 package verdict
 
-import "github.com/skshohagmiah/clusterkit/replica/internal/machine/statedir"
-
 // Survey is what the other replicas can do for a pending one. The zero value has heard of none.
 type Survey struct {
 	// Reference is a node to compare with, or "".
@@ -19,15 +17,15 @@ type Survey struct {
 // Add counts the answer of a peer. own describes the pending replica.
 func (s *Survey) Add(own, peer Answer) {
 	// A replica that has failed the test of its saved checksum has not opened its state.
-	isClosed := peer.Standing == statedir.Contradicted && peer.HasStopped
-	isUntouched := (peer.Standing == statedir.Pending || isClosed) && !peer.WasContradicted
+	isClosed := peer.Standing == Contradicted && peer.HasStopped
+	isUntouched := (peer.Standing == Pending || isClosed) && !peer.WasContradicted
 	s.HasBetterState = s.HasBetterState || (own.MayBeSpoiled() && isUntouched)
 	switch {
 	case peer.Problem != "":
 		s.LacksAnswer = true
 	case peer.ChecksumVersion != own.ChecksumVersion:
 	case isClosed && peer.IsRollback: // The build before may be the cause.
-	case peer.Standing == statedir.Contradicted:
+	case peer.Standing == Contradicted:
 		if peer.SharesRollout(own.Checks) {
 			s.HasBuildFailed = true
 			s.HasBuildDiffered = s.HasBuildDiffered || (!isClosed && !own.IsRollback)
@@ -35,7 +33,7 @@ func (s *Survey) Add(own, peer Answer) {
 	case peer.HasStopped:
 	case peer.canVouchFor(own):
 		s.Reference = peer.Node
-	case peer.Standing == statedir.Pending && peer.HasSavedChecksum:
+	case peer.Standing == Pending && peer.HasSavedChecksum:
 		s.AwaitsTest = true
 	}
 }

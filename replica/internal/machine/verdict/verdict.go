@@ -14,8 +14,6 @@ package verdict
 import (
 	"maps"
 	"slices"
-
-	"github.com/skshohagmiah/clusterkit/replica/internal/machine/statedir"
 )
 
 // Answer is a replica's response to each step of a comparison or a repair.
@@ -28,7 +26,7 @@ type Answer struct {
 	// ChecksumVersion is that of the build, or 0 if it has no Checksum method or has not answered. Only sums
 	// of the same version can be compared.
 	ChecksumVersion int `json:",omitempty"`
-	statedir.Checks
+	Checks
 	// HasStopped means that the replica does not apply its log, and HasCopied that this process has installed a
 	// snapshot. HasSavedChecksum means that it can test its build alone, with the checksum of its last stop.
 	HasStopped, HasCopied, HasSavedChecksum bool `json:",omitempty"`
@@ -48,15 +46,15 @@ func (a Answer) IsUnsupported() bool { return a.Node != "" && a.ChecksumVersion 
 func (a Answer) canVouchFor(other Answer) bool {
 	// Replicas that have got a faulty build together agree too. An uncompared state is only better than a spoiled one.
 	return a.Node != other.Node && a.ChecksumVersion == other.ChecksumVersion && a.ChecksumDiffers == "" &&
-		(a.Standing == statedir.Trusted || (a.Standing == statedir.Uncompared && other.MayBeSpoiled()))
+		(a.Standing == Trusted || (a.Standing == Uncompared && other.MayBeSpoiled()))
 }
 
 // Verdict is the result of a comparison for one replica.
 type Verdict struct {
 	// Standing, Rollout and Difference are the new values for the replica's checks.
-	Standing   statedir.Standing `json:",omitempty"`
-	Rollout    int               `json:",omitempty"`
-	Difference string            `json:",omitempty"`
+	Standing   Standing `json:",omitempty"`
+	Rollout    int      `json:",omitempty"`
+	Difference string   `json:",omitempty"`
 	// Right is a node whose state is known to be right, or "".
 	Right string `json:",omitempty"`
 	// NeedsCopy means that a snapshot of that node should replace the state.
@@ -80,7 +78,7 @@ func Decide(answers map[string]Answer) map[string]Verdict {
 		v, exists := decide(own, sums)
 		// After a rollback, the difference is probably what the faulty build has left. The copy is pending again, and a
 		// build that is still faulty gets no second one.
-		isSpoiled := own.IsUnreadable || (own.Standing == statedir.Pending && own.IsRollback)
+		isSpoiled := own.IsUnreadable || (own.Standing == Pending && own.IsRollback)
 		v.NeedsCopy = isSpoiled && v.Difference != "" && v.Right != "" && (own.Standing.Serves() || !own.HasCopied)
 		if exists {
 			verdicts[node] = v
@@ -98,7 +96,7 @@ func onSum(own Answer, all []Answer) (Verdict, bool) {
 	if len(vouchers) == 0 && (!own.Standing.Serves() || len(voters) < 2) {
 		return Verdict{}, false
 	}
-	if own.Standing == statedir.Pending {
+	if own.Standing == Pending {
 		own.Rollout = rolloutAmong(own, all)
 	}
 	right, isDecided := findRight(voters)
@@ -110,14 +108,14 @@ func onSum(own Answer, all []Answer) (Verdict, bool) {
 	})
 	switch {
 	case isDecided && !agrees(right):
-		v.Standing, v.Difference = statedir.Contradicted, differenceFrom(right)
+		v.Standing, v.Difference = Contradicted, differenceFrom(right)
 	case isDecided && !own.Standing.Serves() && len(failed) > 0:
-		v.Standing = statedir.Contradicted
+		v.Standing = Contradicted
 		v.Difference = "the checksum of its build on " + failed[0].Node + " is not that of " + right.Node
 	case slices.ContainsFunc(vouchers, agrees):
 		v.Standing = filter(vouchers, agrees)[0].Standing
 	case !own.Standing.Serves():
-		v.Standing, v.Difference = statedir.Contradicted, differenceFrom(vouchers[0])
+		v.Standing, v.Difference = Contradicted, differenceFrom(vouchers[0])
 	}
 	if !isDecided {
 		v.Difference = differenceFrom(filter(voters, func(a Answer) bool { return !agrees(a) })[0])
@@ -139,7 +137,7 @@ func onProblem(own Answer, others []Answer) (Verdict, bool) {
 // findRight returns one of the voters whose sum is right, or false if the sums do not show that. All voters must have
 // the same ChecksumVersion.
 func findRight(voters []Answer) (Answer, bool) {
-	trusted := filter(voters, func(a Answer) bool { return a.Standing == statedir.Trusted })
+	trusted := filter(voters, func(a Answer) bool { return a.Standing == Trusted })
 	oldest := filter(trusted, func(a Answer) bool {
 		return !slices.ContainsFunc(trusted, func(other Answer) bool { return other.IsOlderThan(a.Checks) })
 	})
@@ -160,7 +158,7 @@ func findRight(voters []Answer) (Answer, bool) {
 // canOutvote reports whether a majority that includes a shows that other is wrong, and not just of another build.
 func (a Answer) canOutvote(other Answer, voters []Answer) bool {
 	if !a.SharesRollout(other.Checks) {
-		return a.IsOlderThan(other.Checks) && a.Standing == statedir.Trusted
+		return a.IsOlderThan(other.Checks) && a.Standing == Trusted
 	}
 	// Two binaries in one rollout may be two canaries. The copies of one of them say nothing about the other.
 	return a.Build == other.Build || len(filter(voters, func(v Answer) bool { return v.Build == a.Build })) == 1
@@ -171,7 +169,7 @@ func rolloutAmong(own Answer, all []Answer) int {
 	rollout := own.Rollout
 	for _, other := range all {
 		switch {
-		case other.Standing == statedir.Pending:
+		case other.Standing == Pending:
 		case other.Build == own.Build:
 			return other.Rollout
 		default:

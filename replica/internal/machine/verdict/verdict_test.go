@@ -7,8 +7,6 @@ import (
 	"testing"
 
 	"pgregory.net/rapid"
-
-	"github.com/skshohagmiah/clusterkit/replica/internal/machine/statedir"
 )
 
 const oldBuild, newBuild, thirdBuild = 11, 22, 33
@@ -18,14 +16,14 @@ const oldBuild, newBuild, thirdBuild = 11, 22, 33
 func parse(text string) map[string]Answer {
 	answers := make(map[string]Answer)
 	for i, words := range strings.Split(text, ", ") {
-		a := Answer{Node: string(rune('a' + i)), ChecksumVersion: 1, Checks: statedir.Checks{Build: oldBuild}}
+		a := Answer{Node: string(rune('a' + i)), ChecksumVersion: 1, Checks: Checks{Build: oldBuild}}
 		for word := range strings.FieldsSeq(words) {
 			switch word {
 			case "old", "new", "third":
 				a.Checks = a.Under(map[string]uint64{"old": oldBuild, "new": newBuild, "third": thirdBuild}[word])
-				a.Standing = statedir.Trusted
+				a.Standing = Trusted
 			case "pending", "uncompared", "contradicted":
-				a.Standing = statedir.Standing(word)
+				a.Standing = Standing(word)
 			case "differs":
 				a.ChecksumDiffers = word
 			case "unrepaired":
