@@ -120,7 +120,8 @@ func stopCopies(w *world) {
 	blue := w.cluster.Running()
 	if w.feature.hasMachines {
 		for _, i := range blue {
-			w.machines(i).saveTime.Store(int64(time.Second))
+			// Each copy costs the old nodes a second save, for its comparison. All must fit into gracePeriod.
+			w.machines(i).saveTime.Store(int64(500 * time.Millisecond))
 		}
 	}
 	resume := w.pauseRebalancing() // Otherwise the planner would also copy for the sake of the new nodes.
