@@ -7,6 +7,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/skshohagmiah/clusterkit/internal/control/topology"
 	"github.com/skshohagmiah/clusterkit/replica/internal/format"
 	"github.com/skshohagmiah/clusterkit/replica/internal/machine/statedir"
 	"github.com/skshohagmiah/clusterkit/replica/internal/machine/verdict"
@@ -200,7 +201,10 @@ func (r *replica) isAccepted() bool {
 	if r.durableState().Checks.Standing != verdict.Uncompared {
 		return false
 	}
-	warnings := r.manager.asideWarnings.Load()
+	warns := func(n *topology.Node) bool {
+		return n.HasMachineProblem(r.machine.record.Name, topology.ProblemMachineSetAside)
+	}
 	return time.Since(r.manager.started) >= rollbackTime ||
-		(warnings != nil && len(*warnings) == 0 && !statedir.HasReason(r.machine.path, reasonUncompared))
+		(!slices.ContainsFunc(r.manager.host.Topology().Nodes, warns) &&
+			!statedir.HasReason(r.machine.path, reasonUncompared))
 }

@@ -44,9 +44,10 @@ func (a Answer) IsUnsupported() bool { return a.Node != "" && a.ChecksumVersion 
 
 // canVouchFor reports whether an agreement with a would show that other's binary is sound.
 func (a Answer) canVouchFor(other Answer) bool {
-	// Replicas that have got a faulty build together agree too. An uncompared state is only better than a spoiled one.
+	// Replicas that have got a faulty build together agree too. An uncompared state therefore counts only for a
+	// replica that has nothing better of its own.
 	return a.Node != other.Node && a.ChecksumVersion == other.ChecksumVersion && a.ChecksumDiffers == "" &&
-		(a.Standing == Trusted || (a.Standing == Uncompared && other.MayBeSpoiled()))
+		(a.Standing == Trusted || (a.Standing == Uncompared && (other.MayBeSpoiled() || other.HasCopied)))
 }
 
 // Verdict is the result of a comparison for one replica.
@@ -104,7 +105,8 @@ func onSum(own Answer, all []Answer) (Verdict, bool) {
 	agrees := func(a Answer) bool { return a.Sum == own.Sum }
 	// A build that misapplies a rare command would otherwise pass on each node that has not met that command yet.
 	failed := filter(all, func(a Answer) bool {
-		return a.Sum != right.Sum && a.SharesRollout(own.Checks) && right.IsOlderThan(a.Checks) && !own.IsRollback
+		isSameBuild := a.Build == own.Build || (a.SharesRollout(own.Checks) && !own.HasCopied) // A copy has no past.
+		return a.Sum != right.Sum && isSameBuild && right.IsOlderThan(a.Checks) && !own.IsRollback
 	})
 	switch {
 	case isDecided && !agrees(right):

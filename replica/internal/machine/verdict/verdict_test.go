@@ -78,7 +78,11 @@ func TestDecide(t *testing.T) {
 		{"new 7, new 7, new old 9", "ok, ok, contradicted"},
 		{"7, 7, new v2 uncompared 9", "ok, ok, -"},
 
+		{"new uncompared 7, new third pending copied 9", "-, contradicted"},
+		{"new uncompared 7, new third pending copied 7", "-, uncompared"},
+
 		// A rollback.
+		{"7, new contradicted 9, third pending copied 7", "-, contradicted, ok"},
 		{"7, new contradicted 9, new contradicted old pending 7", "-, contradicted, ok"},
 		{"7, new old pending 9", "-, copy a"},
 		{"7, new contradicted third pending 9", "-, copy a"},
