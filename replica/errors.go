@@ -89,6 +89,7 @@ const (
 // KeyErrors is the error of a call that concerns many keys. It is a map[string]error with the error of each key
 // that failed. The other keys have succeeded. Use errors.As to get it.
 //
-// errors.Is describes the whole call. A write that has changed some keys, or may have, matches ErrUnknown and the
-// causes of its failures. Any other call matches the errors of all its keys.
+// errors.Is describes the whole call. A write that has changed some keys, or may have, matches ErrUnknown, and no
+// error that denies an effect, such as ErrTooLarge. Look at each key's error before you repeat such a write.
+// Any other call matches the errors of all its keys.
 type KeyErrors = tableerr.KeyErrors

@@ -56,7 +56,8 @@ func (q *Query[Q, A]) decodeAll(results []router.PartitionResult) ([]A, error) {
 
 // IncompleteError means that [Query.AskAll] lacks the answers of some partitions.
 type IncompleteError struct {
-	// Missing has the indexes of those partitions, in ascending order.
+	// Missing has the indexes of those partitions, in ascending order. If queries hang until the deadline, it includes
+	// the partitions whose turn has not come.
 	Missing []int
 	// PartitionCount is the number of all partitions during the call.
 	PartitionCount int

@@ -390,3 +390,27 @@ func TestRollout_HaltsAlthoughTheReplicasDiffer(t *testing.T) {
 		r.awaitReported(topology.ProblemMachineDiffers, 0, 1)
 	})
 }
+
+func TestRollout_StopsWhenTheNodeWithTheSavedChecksumReturns(t *testing.T) {
+	runRollouts(t, []int{3}, func(_ *testing.T, r *rollout) {
+		r.succeed(r.Stop(2))
+		r.next = forgetfulBinary
+		r.Restart(0, 1)
+		r.awaitReported(topology.ProblemMachineSetAside, 0, 1)
+		r.Restart(2)
+		r.awaitReported(topology.ProblemMachineStopped, 0, 1, 2)
+
+		r.Kill(2) // The others remember why.
+		r.Restart(0, 1)
+		r.await("the build is still refused", func() bool { return r.status(0, 0).Problem != "" })
+	})
+}
+
+func TestRestore_UnderAnotherBuildSaysThatNothingWasCompared(t *testing.T) {
+	runRollouts(t, []int{1}, func(_ *testing.T, r *rollout) {
+		b := r.backUp()
+		r.deploy(forgetfulBinary, 0)
+		r.restore(b, overwrite)
+		r.awaitReported(topology.ProblemMachineSetAside, 0)
+	})
+}

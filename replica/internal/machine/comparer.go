@@ -95,6 +95,11 @@ func (c *comparer) compare() error {
 		}
 		nodes = slices.Compact(slices.Sorted(slices.Values(append(nodes, reference))))
 	}
+	if checks := r.durableState().Checks; checks.Standing == verdict.Uncompared && !checks.IsRollback {
+		if peers := c.surveyPeers(); peers.HasBuildFailed && !peers.HasBuildDiffered && peers.Reference == "" {
+			return r.runErrand(r.ctx, (*applier).refuseBuild) // The node with the saved checksum has started late.
+		}
+	}
 	in := r.manager.inspect(r.ctx, r.machine.record, r.partition, nodes)
 	defer in.close()
 	if nodes == nil || c.dueNodes() == nil { // Another node has been faster.

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"fmt"
 	"slices"
 	"time"
 
@@ -37,6 +38,8 @@ const (
 var errContradicted = errors.New("this build does not reproduce the checksum of the previous one: " +
 	"roll back, or raise WithChecksumVersion if the change is intended")
 
+var errSpoiled = errors.New("a faulty build may have changed its state: roll back the other nodes too")
+
 // underThisBuild returns what the stored checks of a state mean in this process.
 func (r *replica) underThisBuild(checks verdict.Checks) verdict.Checks {
 	if !r.machine.isDeclared() {
@@ -64,8 +67,8 @@ func (a *applier) openUnderThisBuild() error {
 	}
 	if peers := a.comparer.surveyPeers(); peers.Reference != "" {
 		return a.openInstance()
-	} else if peers.HasBuildDiffered {
-		return errContradicted
+	} else if peers.HasBuildDiffered || a.dir.Manifest().Checks.IsRefused {
+		return a.refuseBuild()
 	}
 	isSound, err := a.testSavedChecksum()
 	if err != nil {
@@ -87,9 +90,9 @@ func (a *applier) openUnderThisBuild() error {
 		case peers.Reference != "":
 			return a.openInstance()
 		case peers.HasBuildFailed:
-			return errContradicted
+			return a.refuseBuild()
 		case peers.HasBetterState:
-			return errors.New("a faulty build may have changed its state: roll back the other nodes too")
+			return errSpoiled
 		case peers.LacksAnswer && time.Since(started) < answerTimeout:
 		case peers.AwaitsTest && time.Since(started) < a.machine.slowStepTimeout():
 		default:
@@ -97,6 +100,12 @@ func (a *applier) openUnderThisBuild() error {
 		}
 	}
 	return err
+}
+
+// refuseBuild records that this build has failed on another node, whose rollback is going to remove that evidence.
+func (a *applier) refuseBuild() error {
+	err := a.amendChecks(func(checks *verdict.Checks) { checks.Standing, checks.IsRefused = verdict.Pending, true })
+	return cmp.Or(err, errContradicted)
 }
 
 // surveyPeers asks the other running replicas what they can do for this pending one.
@@ -130,7 +139,7 @@ func (a *applier) testSavedChecksum() (isSound bool, err error) {
 	if header.Index == 0 && a.log.lacks(format.CommandLog.IsUsed) {
 		return true, nil
 	}
-	if a.savedChecksumErr != nil || !a.describe().HasSavedChecksum {
+	if a.savedChecksumErr != nil || !a.machine.canTest(&header) {
 		return false, a.savedChecksumErr
 	}
 	release, err := a.manager.saves.acquire(a.ctx)
@@ -138,15 +147,18 @@ func (a *applier) testSavedChecksum() (isSound bool, err error) {
 		return false, err
 	}
 	defer release()
-	copied, err := a.copyIfRoom()
+	copied, err := a.temps.copyState(a.dir.StatePath(), header)
 	defer a.temps.remove(copied)
-	if err == nil && (copied != "" || a.machine.Syncs) { // On a full disk, an engine has only the original.
+	if err == nil {
 		header.Limit = header.Index + 1 // An engine that has stored later commands cannot be compared.
 		err = a.callWithin(2*a.machine.slowStepTimeout(), "Checksum", func() error {
-			return a.temps.probeThroughSave(cmp.Or(copied, a.dir.StatePath()), &header)
+			return a.temps.probeThroughSave(copied, &header)
 		})
 		a.endStep()
-		isSound = err == nil && a.log.endsAt(header.Index) // The checksum says nothing about a replay.
+		isSound = err == nil && (!header.HasResumed || a.log.endsAt(header.Index))
+	}
+	if lacksRoom(err) {
+		return false, fmt.Errorf("%w to test the new build in a copy: add disk space: %w", errNoRoom, err)
 	}
 	if errors.Is(err, errOtherChecksum) {
 		a.savedChecksumErr = errContradicted
@@ -157,27 +169,28 @@ func (a *applier) testSavedChecksum() (isSound bool, err error) {
 	return isSound, a.savedChecksumErr // openInstance reports the other errors, or recovers from them.
 }
 
-// copyIfRoom is temps.copyState for the closed state. It returns "" if the disk has no room.
-func (a *applier) copyIfRoom() (string, error) {
-	if lacksRoom(a.manager.checkRoom(statedir.Size(a.dir.StatePath()))) {
-		return "", nil
+// setCopyAside keeps a copy of the closed state, if the disk has room.
+func (a *applier) setCopyAside() error {
+	if err := a.manager.keeping.Acquire(a.ctx, 1); err != nil {
+		return err
 	}
-	return a.temps.copyState(a.dir.StatePath(), a.dir.Manifest().Header)
+	defer a.manager.keeping.Release(1)
+	if err := a.manager.checkRoom(statedir.Size(a.dir.StatePath())); err != nil {
+		a.manager.logger.Warn("a new build runs in the only copy of a state", a.logAttrs("error", err)...)
+		return nil
+	}
+	copied, err := a.temps.copyState(a.dir.StatePath(), a.dir.Manifest().Header)
+	defer a.temps.remove(copied)
+	if err != nil {
+		return err
+	}
+	return a.dir.SetCopyAside(copied, a.dir.Manifest(), reasonUncompared)
 }
 
 // openUncompared opens a state that nothing can vouch for, and keeps what the old build has left.
 func (a *applier) openUncompared() error {
 	if a.machine.Syncs { // It changes its only directory, perhaps as soon as it opens.
-		if err := a.manager.keeping.Acquire(a.ctx, 1); err != nil {
-			return err
-		}
-		copied, err := a.copyIfRoom()
-		a.manager.keeping.Release(1)
-		defer a.temps.remove(copied)
-		if err == nil && copied != "" {
-			err = a.dir.SetCopyAside(copied, a.dir.Manifest(), reasonUncompared)
-		}
-		if err != nil {
+		if err := a.setCopyAside(); err != nil {
 			return err
 		}
 	}

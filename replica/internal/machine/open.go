@@ -137,8 +137,12 @@ func (a *applier) openCheckpoint(manifest *statedir.Manifest) error {
 	})
 	a.checkpoints.reset(a.last > record.Regular().Index)
 	a.checkpoints.bytes = manifest.LogBytes
-	if a.machine.Syncs && record.Limit != 0 {
-		return a.amendHeader(func(header *statedir.Header) { header.Limit = 0 })
+	if (a.machine.Syncs && record.Limit != 0) || (record.StopChecksum != 0 && !record.HasResumed) {
+		return a.amendHeader(func(header *statedir.Header) {
+			if header.HasResumed = header.StopChecksum != 0; a.machine.Syncs {
+				header.Limit = 0
+			}
+		})
 	}
 	return nil
 }

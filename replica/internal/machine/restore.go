@@ -263,6 +263,9 @@ func (a *applier) extractBase() error {
 		return fmt.Errorf("read the restored snapshot: %w", err)
 	}
 	checks := a.firstChecks()
+	if header.Checks.Build != checks.Build && header.Index != 0 {
+		checks.Standing = verdict.Pending
+	}
 	if header.Checks.Differs() {
 		checks.NeedsRepair = "it is from a backup of a replica that differed"
 	}

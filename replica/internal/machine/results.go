@@ -57,7 +57,7 @@ func (a *applier) compareResults(element *format.Command) error {
 		return a.proceedUncompared()
 	}
 	return a.amendChecks(func(checks *verdict.Checks) {
-		// The only replica has nobody to ask. If its binary has not changed either, Apply is not deterministic.
+		// The only replica cannot compare its state. If its binary has not changed either, Apply is not deterministic.
 		isAlone := len(a.partitionIn(a.manager.host.Topology()).Replicas) == 1 && checks.Standing == verdict.Trusted
 		if a.machine.Checksums && !isAlone {
 			checks.DoubtedAt = command

@@ -2,6 +2,7 @@ package machine
 
 import (
 	"context"
+	"slices"
 	"time"
 
 	"github.com/skshohagmiah/clusterkit/internal/control/topology"
@@ -19,7 +20,7 @@ import (
 // which keeps the log. Only the next regular checkpoint ends that. A snapshot that opens with another checksum than the
 // running machine has is not committed at all.
 
-// While other replicas keep running, the next build compares with them, and a saved checksum is only a spare. A stop
+// While all other replicas stay, the next build compares with them, and a saved checksum is only a spare. A stop
 // then computes those of states up to maxSpareChecksumBytes, as far as it can begin them within spareChecksumTime.
 const (
 	spareChecksumTime     = time.Second
@@ -123,7 +124,10 @@ func (a *applier) recordStopChecksum() {
 	if !isCurrent || a.describe().HasSavedChecksum {
 		return
 	}
-	if t := a.manager.host.Topology(); t.CanSpare(a.partitionIn(t), a.manager.host.ID(), topology.AbsenceStop) {
+	t := a.manager.host.Topology()
+	replicas := a.partitionIn(t).Replicas
+	isAway := func(r topology.Replica) bool { return r.Node != a.manager.host.ID() && !t.Node(r.Node).Stays() }
+	if len(replicas) > 1 && !slices.ContainsFunc(replicas, isAway) {
 		ctx, cancel := context.WithTimeout(a.ctx, spareChecksumTime)
 		defer cancel()
 		if statedir.Size(a.dir.StatePath()) > maxSpareChecksumBytes || a.manager.inspecting.Acquire(ctx, 1) != nil {

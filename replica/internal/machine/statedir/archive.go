@@ -95,6 +95,8 @@ type Header struct {
 	LogBytes int64     `json:"log_bytes,omitempty"`
 	// StopChecksum is the running machine's checksum at Index, from a graceful stop, or 0. An archive has none.
 	StopChecksum uint64 `json:"stop_checksum,omitempty"`
+	// HasResumed means that the machine has run since that stop, so StopChecksum may lack acknowledged commands.
+	HasResumed bool `json:"has_resumed,omitempty"`
 	// ChecksumVersion is the application's version of the method that has computed StopChecksum.
 	ChecksumVersion int `json:"checksum_version,omitempty"`
 }

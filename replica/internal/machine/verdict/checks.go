@@ -11,7 +11,7 @@ const (
 	Trusted Standing = ""
 	// Pending waits for its first comparison, and serves nothing.
 	Pending Standing = "pending"
-	// Uncompared serves, because there was nothing to compare it with. It becomes Trusted if nobody rolls it back.
+	// Uncompared serves, because there was nothing to compare it with. It becomes Trusted when its trial ends.
 	Uncompared Standing = "uncompared"
 	// Contradicted is known to be the wrong one of two states, and serves nothing.
 	Contradicted Standing = "contradicted"
@@ -31,6 +31,8 @@ type Checks struct {
 	Rollout int `json:"rollout,omitempty"`
 	// IsRollback means that Build is the last binary but one, or follows a binary that could not serve.
 	IsRollback bool `json:"is_rollback,omitempty"`
+	// IsRefused means that Build has failed on another node, so only a running replica can end Pending.
+	IsRefused bool `json:"is_refused,omitempty"`
 	// WasContradicted means that the last verdict before Build was Contradicted.
 	WasContradicted bool `json:"was_contradicted,omitempty"`
 
@@ -49,6 +51,7 @@ func (c Checks) Under(build uint64) Checks {
 	if build == c.Build {
 		return c
 	}
+	c.IsRefused = false
 	c.WasContradicted = c.Standing == Contradicted || c.MayBeSpoiled()
 	c.IsRollback = !c.Standing.Serves() || (build == c.PreviousBuild && !c.IsRollback)
 	c.Standing, c.Build, c.PreviousBuild, c.Rollout = Pending, build, c.Build, c.Rollout+1
@@ -72,7 +75,7 @@ func (c Checks) IsOlderThan(other Checks) bool {
 	return c.Build != other.Build && c.Rollout < other.Rollout
 }
 
-// SharesRollout reports whether neither binary is older. They may still differ, as on two kinds of processor.
+// SharesRollout reports whether neither binary is older. They may still differ, as on two kinds of CPU.
 func (c Checks) SharesRollout(other Checks) bool {
 	return !c.IsOlderThan(other) && !other.IsOlderThan(c)
 }

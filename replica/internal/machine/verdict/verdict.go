@@ -46,8 +46,9 @@ func (a Answer) IsUnsupported() bool { return a.Node != "" && a.ChecksumVersion 
 func (a Answer) canVouchFor(other Answer) bool {
 	// Replicas that have got a faulty build together agree too. An uncompared state therefore counts only for a
 	// replica that has nothing better of its own.
+	lacksOwn := other.Standing == Contradicted || other.MayBeSpoiled() || other.HasCopied
 	return a.Node != other.Node && a.ChecksumVersion == other.ChecksumVersion && a.ChecksumDiffers == "" &&
-		(a.Standing == Trusted || (a.Standing == Uncompared && (other.MayBeSpoiled() || other.HasCopied)))
+		(a.Standing == Trusted || (a.Standing == Uncompared && lacksOwn))
 }
 
 // Verdict is the result of a comparison for one replica.
@@ -126,7 +127,7 @@ func onSum(own Answer, all []Answer) (Verdict, bool) {
 }
 
 // onProblem is onSum for a replica whose own files or build have kept it from computing a sum. That may pass, so
-// it keeps its standing.
+// its Standing stays.
 func onProblem(own Answer, others []Answer) (Verdict, bool) {
 	right, _ := findRight(filter(others, func(a Answer) bool {
 		return a.Standing.Serves() && !a.Differs() && a.ChecksumVersion == own.ChecksumVersion
@@ -159,11 +160,16 @@ func findRight(voters []Answer) (Answer, bool) {
 
 // canOutvote reports whether a majority that includes a shows that other is wrong, and not just of another build.
 func (a Answer) canOutvote(other Answer, voters []Answer) bool {
-	if !a.SharesRollout(other.Checks) {
-		return a.IsOlderThan(other.Checks) && a.Standing == Trusted
+	switch {
+	case a.Build == other.Build:
+		return true
+	case a.Standing != Trusted:
+		return false
+	case !a.SharesRollout(other.Checks):
+		return a.IsOlderThan(other.Checks)
 	}
 	// Two binaries in one rollout may be two canaries. The copies of one of them say nothing about the other.
-	return a.Build == other.Build || len(filter(voters, func(v Answer) bool { return v.Build == a.Build })) == 1
+	return len(filter(voters, func(v Answer) bool { return v.Build == a.Build })) == 1
 }
 
 // rolloutAmong corrects the count of a replica that has missed a rollout, or has had canaries that the others have not.
