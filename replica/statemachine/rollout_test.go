@@ -414,3 +414,15 @@ func TestRestore_UnderAnotherBuildSaysThatNothingWasCompared(t *testing.T) {
 		r.awaitReported(topology.ProblemMachineSetAside, 0)
 	})
 }
+
+func TestMove_OfAClosedStateTakesItsChecksumAlong(t *testing.T) {
+	runRollouts(t, []int{1}, func(t *testing.T, r *rollout) {
+		r.deploy(forgetfulBinary, 0)
+		r.next.id++
+		r.Restart(1)
+		if r.drains(0) || r.copies(1) != 1 {
+			t.Fatalf("the new replica has %+v", r.status(1, 0))
+		}
+		r.awaitReported(topology.ProblemMachineDiffers, 0, 1)
+	})
+}

@@ -10,6 +10,7 @@ import (
 	"github.com/skshohagmiah/clusterkit/internal/control/topology"
 	"github.com/skshohagmiah/clusterkit/internal/transport/jsonstream"
 	"github.com/skshohagmiah/clusterkit/replica/internal/machine/statedir"
+	"github.com/skshohagmiah/clusterkit/replica/internal/machine/verdict"
 )
 
 // exportTimeout is how long a request for a snapshot waits for the source's applier to take it.
@@ -214,6 +215,16 @@ func (j *exportJob) runInPlace(a *applier) (err error) {
 	return err
 }
 
+// mayBeWrong reports whether a build that has not passed has run the state. A pending one that is still closed is as
+// the old build has left it, and its copy has the saved checksum too.
+func (r *replica) mayBeWrong() bool {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	checks := r.state.Checks
+	return checks.Standing == verdict.Contradicted || checks.MayBeSpoiled() ||
+		(checks.Standing == verdict.Pending && r.instance != nil)
+}
+
 // sendSnapshot serves a requestSnapshot with a peerResponse and the archive, or returns why it has sent nothing.
 func (m *Manager) sendSnapshot(
 	ctx context.Context, stream *jsonstream.Stream, node string, r *replica, request peerRequest,
@@ -223,6 +234,8 @@ func (m *Manager) sendSnapshot(
 		return errNoReplica
 	case !r.log.continuesState(): // Its applier may be waiting for a snapshot of the receiver.
 		return errNoFittingState
+	case r.mayBeWrong():
+		return errors.New("its state may be wrong, so only a repair may choose it")
 	case r.durableState().Version() < request.Version:
 		return errors.New("it has not migrated either")
 	}

@@ -45,7 +45,9 @@ var errOtherChecksum = errors.New("its Checksum is not that of the machine that 
 	"roll back the build, or make save and open keep the whole state")
 
 // useOnce is openInto for an instance that it passes to use, and closes again. It returns a panic as an error.
-func (m *machine) useOnce(path string, header *statedir.Header, use func(Instance) error) (last uint64, err error) {
+func (m *machine) useOnce(
+	path string, header *statedir.Header, use func(opened Instance, last uint64) error,
+) (last uint64, err error) {
 	err = guard.Isolate(func() (err error) {
 		var instance Instance
 		defer func() {
@@ -56,15 +58,15 @@ func (m *machine) useOnce(path string, header *statedir.Header, use func(Instanc
 		if last, err = m.openInto(&instance, path, header); err != nil {
 			return err
 		}
-		return use(instance)
+		return use(instance, last)
 	})
 	return last, err
 }
 
 // probe checks that a state opens, and has the header's StopChecksum, if there is one.
 func (m *machine) probe(path string, header *statedir.Header) (last uint64, err error) {
-	return m.useOnce(path, header, func(instance Instance) error {
-		if !m.canTest(header) {
+	return m.useOnce(path, header, func(instance Instance, last uint64) error {
+		if !m.canTest(header) || last != header.Index {
 			return nil
 		}
 		var sum uint64

@@ -86,7 +86,7 @@ func (t *temps) probeThroughSave(path string, header *statedir.Header) error {
 	saved, err := t.create()
 	defer t.remove(saved)
 	if err == nil && t.manager.checkRoom(statedir.Size(path)) == nil {
-		save := func(instance Instance) error { return instance.Snapshot()(saved) }
+		save := func(instance Instance, _ uint64) error { return instance.Snapshot()(saved) }
 		if _, err := t.machine.useOnce(path, header, save); err == nil {
 			path = saved
 		}

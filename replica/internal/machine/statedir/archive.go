@@ -93,7 +93,7 @@ type Header struct {
 	// has none. LogBytes is the size of the commands since that checkpoint.
 	Previous *Manifest `json:"previous,omitempty"`
 	LogBytes int64     `json:"log_bytes,omitempty"`
-	// StopChecksum is the running machine's checksum at Index, from a graceful stop, or 0. An archive has none.
+	// StopChecksum is the running machine's checksum at Index, from a graceful stop, or 0.
 	StopChecksum uint64 `json:"stop_checksum,omitempty"`
 	// HasResumed means that the machine has run since that stop, so StopChecksum may lack acknowledged commands.
 	HasResumed bool `json:"has_resumed,omitempty"`
@@ -160,7 +160,7 @@ func Size(dir string) (total int64) {
 
 // EncodeHeader returns the start of an archive. The contents of the files follow it.
 func EncodeHeader(header Header) []byte {
-	header.Format, header.Previous, header.LogBytes, header.StopChecksum = Version, nil, 0, 0
+	header.Format, header.Previous, header.LogBytes = Version, nil, 0
 	encoded, _ := json.Marshal(header)                            // The type always has a JSON form.
 	b := binary.BigEndian.AppendUint32(nil, uint32(len(encoded))) //#nosec G115 -- ReadHeader refuses a wrong length
 	return append(binary.BigEndian.AppendUint64(b, xxhash.Sum64(encoded)), encoded...)
