@@ -415,14 +415,22 @@ func TestRestore_UnderAnotherBuildSaysThatNothingWasCompared(t *testing.T) {
 	})
 }
 
-func TestMove_OfAClosedStateTakesItsChecksumAlong(t *testing.T) {
-	runRollouts(t, []int{1}, func(t *testing.T, r *rollout) {
-		r.deploy(forgetfulBinary, 0)
-		r.next.id++
-		r.Restart(1)
-		if r.drains(0) || r.copies(1) != 1 {
-			t.Fatalf("the new replica has %+v", r.status(1, 0))
-		}
-		r.awaitReported(topology.ProblemMachineDiffers, 0, 1)
-	})
+func TestMove_DoesNotBypassAClosedState(t *testing.T) {
+	t.Parallel()
+	for name, isTrimmed := range map[string]bool{"by a copy": true, "by a replay": false} {
+		t.Run(name, func(t *testing.T) {
+			runRollouts(t, []int{1}, func(t *testing.T, r *rollout) {
+				if isTrimmed {
+					r.wantDeployed(binary{id: 5, options: []statemachine.Option{smallLog}}, 0)
+					r.awaitTrims()
+				}
+				r.deploy(forgetfulBinary, 0)
+				r.next.id = 6
+				if r.Restart(1); r.drains(0) {
+					t.Fatalf("the new replica has taken over: %+v", r.status(1, 0))
+				}
+				r.awaitReported(topology.ProblemMachineStopped, 0, 1)
+			})
+		})
+	}
 }

@@ -299,7 +299,7 @@ func (a *applier) pauseAfterFault(cause error, rewrites uint64) {
 	}
 	// On a starting node, a copy that passes the command would hide a faulty build from the rollout.
 	mayCopy := (a.failedCommand == 0 || a.manager.host.WasReady()) &&
-		!errors.Is(cause, errContradicted) && !errors.Is(cause, errSpoiled)
+		!errors.Is(cause, errContradicted) && !errors.Is(cause, errBetterStateClosed)
 	if mayCopy && a.faults >= faultsBeforeCopy && a.hasState() {
 		// The failure is expected if every replica has this fault. The next session then tries the old state again.
 		_ = guard.Isolate(func() error { return a.copyFromPeer(max(a.failedCommand, a.dir.Manifest().Index)) })

@@ -38,7 +38,7 @@ const (
 var errContradicted = errors.New("this build does not reproduce the checksum of the previous one: " +
 	"roll back, or raise WithChecksumVersion if the change is intended")
 
-var errSpoiled = errors.New("a faulty build may have changed its state: roll back the other nodes too")
+var errBetterStateClosed = errors.New("the state that it must be compared with is closed: roll back the other nodes")
 
 // underThisBuild returns what the stored checks of a state mean in this process.
 func (r *replica) underThisBuild(checks verdict.Checks) verdict.Checks {
@@ -92,7 +92,7 @@ func (a *applier) openUnderThisBuild() error {
 		case peers.HasBuildFailed:
 			return a.refuseBuild()
 		case peers.HasBetterState:
-			return errSpoiled
+			return errBetterStateClosed
 		case peers.LacksAnswer && time.Since(started) < answerTimeout:
 		case peers.AwaitsTest && time.Since(started) < a.machine.slowStepTimeout():
 		default:

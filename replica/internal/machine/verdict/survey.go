@@ -7,7 +7,7 @@ type Survey struct {
 	// HasBuildFailed means that the same build is contradicted on another node. HasBuildDiffered means that a
 	// comparison has shown that, and not that node's own saved checksum, which its files may have caused.
 	HasBuildFailed, HasBuildDiffered bool
-	// HasBetterState means that the pending state may be spoiled, and that another node has one which is not.
+	// HasBetterState means that another node has a state as the old build has left it, and the pending replica has not.
 	HasBetterState bool
 	// LacksAnswer means that a node has not answered, and AwaitsTest that one is testing its saved checksum. Either
 	// may yet become the reference.
@@ -19,14 +19,15 @@ func (s *Survey) Add(own, peer Answer) {
 	// A replica that has failed the test of its saved checksum has not opened its state.
 	isClosed := peer.Standing == Contradicted && peer.HasStopped
 	isUntouched := (peer.Standing == Pending || isClosed) && !peer.WasContradicted
-	s.HasBetterState = s.HasBetterState || (own.MayBeSpoiled() && isUntouched)
+	isFromLog := own.PreviousBuild == 0
+	s.HasBetterState = s.HasBetterState || (own.MayBeSpoiled() && isUntouched) || (isFromLog && isClosed)
 	switch {
 	case peer.Problem != "":
 		s.LacksAnswer = true
 	case peer.ChecksumVersion != own.ChecksumVersion:
 	case isClosed && peer.IsRollback: // The build before may be the cause.
 	case peer.Standing == Contradicted:
-		if peer.SharesRollout(own.Checks) {
+		if peer.Build == own.Build || (peer.SharesRollout(own.Checks) && !own.IsRollback && !isFromLog) {
 			s.HasBuildFailed = true
 			s.HasBuildDiffered = s.HasBuildDiffered || (!isClosed && !own.IsRollback)
 		}

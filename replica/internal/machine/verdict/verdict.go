@@ -106,8 +106,7 @@ func onSum(own Answer, all []Answer) (Verdict, bool) {
 	agrees := func(a Answer) bool { return a.Sum == own.Sum }
 	// A build that misapplies a rare command would otherwise pass on each node that has not met that command yet.
 	failed := filter(all, func(a Answer) bool {
-		isSameBuild := a.Build == own.Build || (a.SharesRollout(own.Checks) && !own.HasCopied) // A copy has no past.
-		return a.Sum != right.Sum && isSameBuild && right.IsOlderThan(a.Checks) && !own.IsRollback
+		return a.Sum != right.Sum && a.Build == own.Build && right.IsOlderThan(a.Checks) && !own.IsRollback
 	})
 	switch {
 	case isDecided && !agrees(right):
