@@ -105,8 +105,11 @@ func onSum(own Answer, all []Answer) (Verdict, bool) {
 	v := Verdict{Standing: own.Standing, Rollout: own.Rollout, Right: right.Node}
 	agrees := func(a Answer) bool { return a.Sum == own.Sum }
 	// A build that misapplies a rare command would otherwise pass on each node that has not met that command yet.
+	// Its binaries may differ, but a copy or a rollback blurs which rollout a replica belongs to.
+	isOrderKnown := !own.HasCopied && !right.IsRollback
 	failed := filter(all, func(a Answer) bool {
-		return a.Sum != right.Sum && a.Build == own.Build && right.IsOlderThan(a.Checks) && !own.IsRollback
+		isSameBuild := a.Build == own.Build || (isOrderKnown && a.SharesRollout(own.Checks))
+		return a.Sum != right.Sum && isSameBuild && right.IsOlderThan(a.Checks) && !own.IsRollback
 	})
 	switch {
 	case isDecided && !agrees(right):

@@ -62,6 +62,7 @@ func TestDecide(t *testing.T) {
 		{"7, contradicted 9, contradicted 9", "-, contradicted, contradicted"},
 
 		// A rollout.
+		{"7, new contradicted 9, third pending 7", "-, contradicted, contradicted"},
 		{"7, 7, new pending 7", "ok, ok, ok"},
 		{"7, new pending 9", "-, contradicted"},
 		{"7, new 9, new 9", "ok, contradicted, contradicted"},
