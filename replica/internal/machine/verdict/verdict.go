@@ -129,7 +129,7 @@ func onSum(own Answer, all []Answer) (Verdict, bool) {
 }
 
 // onProblem is onSum for a replica whose own files or build have kept it from computing a sum. That may pass, so
-// its Standing stays.
+// it is not contradicted.
 func onProblem(own Answer, others []Answer) (Verdict, bool) {
 	right, _ := findRight(filter(others, func(a Answer) bool {
 		return a.Standing.Serves() && !a.Differs() && a.ChecksumVersion == own.ChecksumVersion
