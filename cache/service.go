@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/skshohagmiah/clusterkit"
+	"github.com/skshohagmiah/clusterkit/internal/control/revocation"
 	"github.com/skshohagmiah/clusterkit/internal/outcome"
 	"github.com/skshohagmiah/clusterkit/internal/tablehost"
 	"github.com/skshohagmiah/clusterkit/internal/transport/pool"
@@ -282,6 +283,11 @@ func (s *service) invalidate(ctx context.Context, key string) error {
 		err := s.tryInvalidate(ctx, key)
 		if err == nil {
 			return nil
+		}
+		if p, lookupErr := s.node.GetPartition(key); lookupErr == nil {
+			if err := revocation.Refusal(ctx, s.host.Topology().ClusterID, p.Index); err != nil {
+				return err
+			}
 		}
 		if errors.Is(err, streams.ErrNoListener) {
 			// That node has no entries, but it cannot confirm that it is still the owner.

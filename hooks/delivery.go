@@ -47,6 +47,7 @@ type delivery struct {
 
 	calls        failures.Run  // the attempts since the last delivery, for any assignment
 	failedRole   topology.Role // the role against which their failures count
+	refusedAt    time.Time     // when excuseRefusal last applied, or zero
 	failedCopies int           // consecutive failures; it spans sessions, so that a retry gets one attempt
 
 	// current is the assignment being delivered. The fields after it describe the progress of that

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/skshohagmiah/clusterkit/internal/control/fsm"
+	"github.com/skshohagmiah/clusterkit/internal/control/revocation"
 	"github.com/skshohagmiah/clusterkit/internal/control/topology"
 	"github.com/skshohagmiah/clusterkit/internal/util/wakeup"
 	"github.com/skshohagmiah/clusterkit/internal/workload/failures"
@@ -17,6 +18,9 @@ var slowHook = map[topology.Role]time.Duration{
 	topology.RoleRevoked: 3500 * time.Millisecond, // A handover waits up to 3 s for writes.
 	topology.RoleReplica: 30 * time.Second,        // No call waits for it, and it may copy from the new primary.
 }
+
+// refusalReportTime is how long Problems reports an excused refusal. The alert for hooks fires after two minutes.
+const refusalReportTime = 5 * time.Minute
 
 // recordFailure notes that the hooks have failed for the current assignment.
 //
@@ -83,10 +87,13 @@ func (d *Dispatcher) Problems() (problems []topology.ServiceProblem) {
 	now := time.Now()
 	for _, role := range []topology.Role{topology.RolePrimary, topology.RoleRevoked, topology.RoleReplica} {
 		runs := make(map[int]*failures.Run)
-		var slow, late []int
+		var slow, late, refused []int
 		for index, progress := range d.deliveries {
 			if progress.failedRole == role {
 				runs[index] = &progress.calls
+			}
+			if role == topology.RoleRevoked && now.Sub(progress.refusedAt) < refusalReportTime {
+				refused = append(refused, index)
 			}
 			isPending := !progress.pendingSince.IsZero() && progress.assigned.Role == role
 			switch {
@@ -102,7 +109,12 @@ func (d *Dispatcher) Problems() (problems []topology.ServiceProblem) {
 			problem.Partition, problem.Failures = slices.Min(late), uint64(len(late))
 			problem.Error = fmt.Sprintf("no success within %v (Failover.RoleChangeTimeout)", d.config.RoleChangeTimeout)
 		}
-		if problem.Partitions += len(late); problem.Partitions > 0 {
+		problem.Partitions += len(late)
+		if problem.Partitions == 0 && len(refused) > 0 {
+			problem.Partition, problem.Partitions = slices.Min(refused), len(refused)
+			problem.Failures, problem.Error = uint64(len(refused)), revocation.ErrRefused.Error()
+		}
+		if problem.Partitions > 0 {
 			problem.Kind = topology.ProblemHookFailing
 			problems = append(problems, problem)
 		}

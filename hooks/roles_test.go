@@ -2,12 +2,14 @@ package hooks_test
 
 import (
 	"context"
+	"fmt"
 	"sync/atomic"
 	"testing"
 	"time"
 
 	"github.com/skshohagmiah/clusterkit/hooks"
 	"github.com/skshohagmiah/clusterkit/internal/control/fsm"
+	"github.com/skshohagmiah/clusterkit/internal/control/revocation"
 	"github.com/skshohagmiah/clusterkit/internal/control/topology"
 	"github.com/skshohagmiah/clusterkit/internal/testutil/bubble"
 	public "github.com/skshohagmiah/clusterkit/topology"
@@ -97,4 +99,42 @@ func TestDispatcher_LearnerHearsOfHandover(t *testing.T) {
 			t.Errorf("got %d in-sync replicas and %d copies to d, want 4 and 1", inSync, copies.Load())
 		}
 	})
+}
+
+func TestDispatcher_OnlyARefusedCallEndsARevocationAndIsReportedForAWhile(t *testing.T) {
+	t.Parallel()
+	for _, cause := range []error{revocation.ErrRefused, topology.ErrInvalid} {
+		bubble.Test(t, func(t *testing.T) {
+			cluster := newFakeCluster(t, 1, "a")
+			cluster.commit(fsm.Place{Partition: 0, Replicas: []string{"a"}})
+			var isCutOff, isDemoted atomic.Bool
+			config := cluster.config("a", 1)
+			config.MayLead = func() bool { return !isCutOff.Load() }
+			d := hooks.New(config)
+			d.OnTransition(func(_ context.Context, tr hooks.Transition) error {
+				if tr.After == topology.RoleRevoked {
+					return fmt.Errorf("save: %w", cause)
+				}
+				return nil
+			})
+			d.OnTransition(func(_ context.Context, tr hooks.Transition) error {
+				isDemoted.Store(tr.After == topology.RoleRevoked)
+				return nil
+			})
+			startDispatcher(t, d)
+			advance(time.Second)
+			isCutOff.Store(true)
+			cluster.register("b", 1) // This wakes the dispatcher.
+
+			advance(4 * time.Minute)
+			isRefusal := cause == revocation.ErrRefused
+			if problems := d.Problems(); isDemoted.Load() != isRefusal || len(problems) != 1 {
+				t.Errorf("%v: the next hook has run: %t, and the problems are %v", cause, isDemoted.Load(), problems)
+			}
+			advance(2 * time.Minute)
+			if problems := d.Problems(); (len(problems) == 0) != isRefusal {
+				t.Errorf("%v: after six minutes, the problems are %v", cause, problems)
+			}
+		})
+	}
 }

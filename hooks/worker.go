@@ -3,10 +3,12 @@ package hooks
 import (
 	"cmp"
 	"context"
+	"errors"
 	"slices"
 	"time"
 
 	"github.com/skshohagmiah/clusterkit/internal/control/fsm"
+	"github.com/skshohagmiah/clusterkit/internal/control/revocation"
 	"github.com/skshohagmiah/clusterkit/internal/control/topology"
 	public "github.com/skshohagmiah/clusterkit/topology"
 )
@@ -311,7 +313,7 @@ func (d *Dispatcher) runJob(ctx context.Context, j job) (result jobResult) {
 func (d *Dispatcher) deliverAssignment(ctx context.Context, j job) (result jobResult) {
 	for _, hook := range j.transitionHooks {
 		transition := j.transition.clone()
-		err := d.callHook(func() error { return hook(ctx, transition) })
+		err := d.callHook(func() error { return d.excuseRefusal(j, hook(ctx, transition)) })
 		result.hookErr = cmp.Or(err, ctx.Err())
 		if result.hookErr != nil {
 			return result
@@ -334,6 +336,21 @@ func (d *Dispatcher) deliverAssignment(ctx context.Context, j job) (result jobRe
 		}
 	}
 	return result
+}
+
+// excuseRefusal returns the error of a hook, unless that hook has called its own revoked partition. Each retry would
+// fail in the same way, while the partition serves nothing. So the handover continues, and Problems reports the mistake.
+func (d *Dispatcher) excuseRefusal(j job, err error) error {
+	if j.assignment.Role != topology.RoleRevoked || !errors.Is(err, revocation.ErrRefused) {
+		return err
+	}
+	d.config.Logger.Error("handover continues without what a hook could not save",
+		"partition", j.transition.PartitionID, "error", err)
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	d.stats.Failures++
+	d.deliveries[j.partition].refusedAt = time.Now()
+	return nil
 }
 
 // callChangeHook calls a ChangeFunc. It clones the nodes, so that the hook may modify them.

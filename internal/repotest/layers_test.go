@@ -88,7 +88,7 @@ var layers = []layer{
 	{name: "support", dir: "internal", rows: []string{
 		"codec  httpjson  tablebackup  transport/pool",
 		"control/health  workload/failures",
-		"control/events  control/failover  control/history  control/inflight  load",
+		"control/events  control/failover  control/history  control/inflight  control/revocation  load",
 		"transport/rpc  transport/streams  transport/tunnel  transport/jsonstream",
 		"auth/...",
 		"transport/connlimit  transport/dial  transport/rawconn  transport/timelimit",

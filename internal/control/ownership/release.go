@@ -198,20 +198,29 @@ func (r *release) holdBack(routes, previous quiesce.Routes) {
 	}
 }
 
-// finish cancels the requests that have outlasted their grace periods, and waits briefly for them. It abandons the
-// holds that still remain, so that they do not delay later moves too.
+// finish cancels the requests that have outlasted their grace periods, and waits for them. It abandons the holds that
+// still remain, so that they do not delay later moves too. The gate holds new requests back until then, because those
+// that find it shut wait only a few seconds for the next owner.
 func (r *release) finish(ctx context.Context) {
 	m := r.manager
-	remaining := m.holds.shut(r.gate)
-	requests := slices.DeleteFunc(slices.Clone(remaining), func(h *Hold) bool { return !h.isRequest() })
-	for _, h := range requests {
+	m.holds.mu.Lock()
+	requests := slices.DeleteFunc(slices.Clone(r.gate.holds), func(h *Hold) bool { return !h.isRequest() })
+	m.holds.mu.Unlock()
+	periods := make([]time.Duration, len(requests))
+	for i, h := range requests {
+		periods[i] = h.request.GracePeriod(inflight.CancelTimeout) // Only an explicit period applies twice.
 		if !h.request.IsStream() {
 			m.config.Logger.Warn("handover cancels a request that has outlasted its grace period: "+
 				"use WithGracePeriod or a later deadline for Shutdown", "route", h.workload.Name)
 		}
 	}
+	canceledAt := time.Now()
 	cancelHolds(requests)
 	awaitHolds(ctx, requests, inflight.CancelTimeout)
+	for i, h := range requests {
+		r.awaitUntil(ctx, h, canceledAt.Add(periods[i]))
+	}
+	remaining := m.holds.shut(r.gate)
 	if ctx.Err() != nil {
 		return
 	}
@@ -220,6 +229,20 @@ func (r *release) finish(ctx context.Context) {
 			m.config.Logger.Warn("handover continues without waiting for a job or handler: "+
 				"it should return when its context is canceled",
 				string(h.workload.Kind), h.workload.Name, "partition", h.Token.PartitionID)
+		}
+	}
+}
+
+// awaitUntil waits for a hold until the given time, or until an earlier Limits.Deadline, which a stop can still set.
+func (r *release) awaitUntil(ctx context.Context, h *Hold, end time.Time) {
+	for ctx.Err() == nil && time.Now().Before(end) {
+		if deadline := r.limits().Deadline; !deadline.IsZero() && time.Now().After(deadline) {
+			return
+		}
+		select {
+		case <-h.ended:
+			return
+		case <-time.After(maxReleasePoll):
 		}
 	}
 }

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"time"
 
+	"github.com/skshohagmiah/clusterkit/internal/control/revocation"
 	"github.com/skshohagmiah/clusterkit/internal/control/topology"
 	"github.com/skshohagmiah/clusterkit/internal/outcome"
 	public "github.com/skshohagmiah/clusterkit/topology"
@@ -144,6 +145,9 @@ func (m *Manager) awaitOwnership(ctx context.Context, key string) (*public.Parti
 	p := v.public.Partitions[v.locator.Locate(key)]
 	if m.serves(ctx, v, p.Index) {
 		return p, nil
+	}
+	if err := revocation.Refusal(ctx, v.topology.ClusterID, p.Index); err != nil {
+		return nil, errors.Join(err, v.notPrimaryError(p.Index))
 	}
 
 	waitCtx, cancel := context.WithTimeout(ctx, primaryWaitTimeout)

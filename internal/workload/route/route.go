@@ -12,6 +12,7 @@ import (
 
 	"github.com/skshohagmiah/clusterkit/internal/control/inflight"
 	"github.com/skshohagmiah/clusterkit/internal/control/ownership"
+	"github.com/skshohagmiah/clusterkit/internal/control/revocation"
 	"github.com/skshohagmiah/clusterkit/internal/control/topology"
 	"github.com/skshohagmiah/clusterkit/internal/transport/keyed"
 	"github.com/skshohagmiah/clusterkit/ring"
@@ -155,7 +156,7 @@ func (rt *Route) dispatch(w http.ResponseWriter, r *http.Request, to target) {
 	}
 	changed, unsubscribe := rt.router.config.Ownership.Subscribe()
 	defer unsubscribe()
-	for err != errStopping && r.Context().Err() == nil && time.Since(waitingSince) < ownerTimeout {
+	for !isFinal(err) && r.Context().Err() == nil && time.Since(waitingSince) < ownerTimeout {
 		if err = rt.attempt(w, r, &to, request); err == nil {
 			return
 		}
@@ -170,6 +171,9 @@ func (rt *Route) dispatch(w http.ResponseWriter, r *http.Request, to target) {
 	rt.counts[outcomeUnavailable].Add(1)
 	writeUnavailable(w, r, to.attemptID, err)
 }
+
+// isFinal reports whether further attempts would fail in the same way.
+func isFinal(err error) bool { return err == errStopping || errors.Is(err, revocation.ErrRefused) }
 
 // isPartOfMove reports whether an attempt has failed because a planned move is making progress.
 func isPartOfMove(err error) bool { return err == ownership.ErrHeldBack || err == errReturned }
@@ -187,6 +191,9 @@ func (rt *Route) attempt(w http.ResponseWriter, r *http.Request, to *target, req
 		self: router.config.NodeID, topology: t, partition: p,
 		hasLease: manager.HasRequiredLease(), stopping: router.stopping.Load(),
 	}, rt.workload, to.version)
+	if err == errNoPrimary {
+		err = cmp.Or(revocation.Refusal(r.Context(), t.ClusterID, p.Index), err)
+	}
 	if err != nil {
 		return err
 	}

@@ -32,6 +32,9 @@ func (t *Table) Update(
 	if err := policy.Authorize(ctx, protocol.OpGetForUpdate, t.Key(key)); err != nil {
 		return nil, err
 	}
+	if err := t.router.Refusal(ctx, key); err != nil {
+		return nil, err
+	}
 
 	update := combiner.Update{
 		Key: t.Key(key), NeedsRevision: o.RevisionOut != nil,

@@ -7,6 +7,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/skshohagmiah/clusterkit/internal/control/revocation"
 	"github.com/skshohagmiah/clusterkit/internal/control/topology"
 	"github.com/skshohagmiah/clusterkit/internal/transport/rpc"
 	"github.com/skshohagmiah/clusterkit/internal/transport/streams"
@@ -88,6 +89,9 @@ func (x *Exchange) run(ctx context.Context) error {
 		}
 		if routes.PartitionCount() != target.Count {
 			return tableerr.ErrSplit
+		}
+		if err := revocation.Refusal(ctx, routes.ClusterID(), target.Partition); err != nil {
+			return err
 		}
 		switch x.Attempt(ctx, routes) {
 		case StepDone:

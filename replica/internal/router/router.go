@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/skshohagmiah/clusterkit/internal/auth/access"
+	"github.com/skshohagmiah/clusterkit/internal/control/revocation"
 	"github.com/skshohagmiah/clusterkit/internal/transport/pool"
 	"github.com/skshohagmiah/clusterkit/internal/util/tasks"
 	"github.com/skshohagmiah/clusterkit/internal/util/wakeup"
@@ -190,6 +191,15 @@ func (r *Router) Routes(ctx context.Context) (Routes, error) {
 		r.tasks.Go(r.followRoutes)
 	}
 	return routes, nil
+}
+
+// Refusal returns the revocation.Refusal for a key. Call it before a request loses the context of its caller.
+func (r *Router) Refusal(ctx context.Context, name string) error {
+	routes := r.cluster.Routes()
+	if routes == nil {
+		return nil
+	}
+	return revocation.Refusal(ctx, routes.ClusterID(), routes.Locate(name))
 }
 
 // SendByKey sends a request to the partition of a key, like SendToShard. It follows splits itself.
