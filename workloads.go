@@ -100,7 +100,8 @@ func (c *ClusterKit) Route(
 // The job must return when its context is canceled. That happens in these cases:
 //   - A planned move or a shutdown begins. The successor starts after the job has returned, or after its grace
 //     period; see [WithGracePeriod]. The partition keeps serving during that time, so the job can still save
-//     its progress with context.WithoutCancel.
+//     its progress with context.WithoutCancel. Requests continue too, and must now save before they reply; see
+//     "State in memory" in docs/routes-and-jobs.md.
 //   - The node has had no lease for Failover.RideThrough, or learns that it was marked as down. The successor
 //     does not wait for the job to return, and starts at least 100 ms after the cancellation.
 //   - The partition gets a new epoch on the same node, as in a split. The job restarts after it has returned.
@@ -186,6 +187,9 @@ func WithHashTags() WorkloadOption {
 // A request continues undisturbed during the period, and is canceled afterwards. Set a long period for reports or
 // uploads that take more than 30 s. Set a short one for long polls, because new requests for the partition may have to
 // wait as long. A move that only balances the cluster waits for up to twice the period.
+//
+// A canceled handler of a route has one second to return before the next owner starts. If this option sets a longer
+// period, the handler gets that period again instead, while new requests for the partition wait.
 //
 // A job is canceled first, and has the period to return. Afterwards its successor starts regardless.
 //

@@ -141,7 +141,7 @@ const (
 	// ProblemJobFailing means that a job or singleton keeps returning errors or panicking.
 	ProblemJobFailing ProblemKind = "job_failing"
 	// ProblemHookFailing means that an OnTransition hook keeps returning errors or panicking, or has outlasted
-	// Failover.RoleChangeTimeout. Subject.Name is the role.
+	// Failover.RoleChangeTimeout, or has called its own revoked partition. Subject.Name is the role.
 	ProblemHookFailing ProblemKind = "hook_failing"
 	// ProblemHookSlow means that a primary has waited 3.5 s for its hooks, and so cannot serve, or a follower 30 s.
 	ProblemHookSlow ProblemKind = "hook_slow"

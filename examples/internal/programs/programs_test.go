@@ -22,6 +22,7 @@ type program struct {
 var programs = []program{
 	{"sessions", "POST", "/login?user=ann"},
 	{"queue", "POST", "/mail?work=a"},
+	{"scores", "POST", "/rooms/lobby/points"},
 	{"scheduler", "PUT", "/jobs/report?every=1h"},
 	{"shop", "PUT", "/acme/stock/anvil/5"},
 	{"chat", "", ""},

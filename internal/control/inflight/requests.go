@@ -17,7 +17,7 @@ const (
 	DefaultGracePeriod = 30 * time.Second
 	// DefaultStreamGracePeriod is short, because a stream rarely ends by itself.
 	DefaultStreamGracePeriod = 200 * time.Millisecond
-	// CancelTimeout is how long a node waits for a request or a lock that it has canceled.
+	// CancelTimeout is how long a node waits for a request or a lock that it has canceled, by default.
 	CancelTimeout = time.Second
 
 	// A request counts as slow once it has used a seventh of the default grace period, and at least minSlowRequest. The

@@ -39,6 +39,10 @@ var features = []feature{
 		name: "routes", storage: clusterkit.StorageNone, hasLongRequests: true,
 		declare: declareRoutes, check: expectNoLoss,
 	},
+	{
+		name: "late-saves", storage: clusterkit.StorageNone, hasLongRequests: true,
+		declare: declareLateSaves, check: checkLateSaves,
+	},
 }
 
 // feature is a program that uses one feature of the library.
@@ -90,9 +94,10 @@ type process struct {
 	isKilled *atomic.Bool
 	// database is shared by all processes of a world.
 	database *database
-	// holders and copies are shared too.
-	holders *holders
-	copies  *copies
+	// holders, copies and lateSaves are shared too.
+	holders   *holders
+	copies    *copies
+	lateSaves *lateSaves
 }
 
 // release is a version of the program.

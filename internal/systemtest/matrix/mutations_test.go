@@ -120,6 +120,13 @@ var mutations = []mutation{
 		cell: "routes/rolling-restart/3-nodes", symptom: "has not ended",
 	},
 	{
+		defect: "a move does not wait for the job that saves",
+		edits: []edit{{
+			"internal/control/ownership/release.go", "time.Since(r.jobsCanceledAt) < grace", "grace < 0",
+		}},
+		cell: "late-saves/rolling-restart/3-nodes", symptom: "has lost unsaved changes",
+	},
+	{
 		defect: "an interrupted handler completes its response",
 		edits: []edit{{
 			"internal/workload/route/response.go", "func (r *response) fail() {",

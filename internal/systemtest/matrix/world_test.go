@@ -64,7 +64,10 @@ type world struct {
 	// killed has the process.isKilled of each node.
 	killed sync.Map
 	// database is the source of the cache.
-	database database
+	database  database
+	lateSaves lateSaves
+	// isPlanned is that of the current event.
+	isPlanned bool
 	// holders has the jobs and the locks.
 	holders *holders
 }
@@ -94,7 +97,8 @@ func (w *world) declare(node *clusterkit.ClusterKit) app {
 	w.killed.Store(i, isKilled)
 	return w.feature.declare(process{
 		t: w.t, node: node, dataDir: w.cluster.DataDir(i), release: w.releases[i], database: &w.database,
-		holders: w.holders, copies: &w.copies, isKilled: isKilled, build: w.build, padding: w.feature.padding,
+		lateSaves: &w.lateSaves,
+		holders:   w.holders, copies: &w.copies, isKilled: isKilled, build: w.build, padding: w.feature.padding,
 	})
 }
 
@@ -120,6 +124,7 @@ func (w *world) play(e event) {
 		w.trimLogs()
 	}
 	w.log.take()
+	w.isPlanned = e.isPlanned
 	w.unsound = make(map[int]bool)
 	w.copies.areSlow.Store(e.isPlanned && w.feature.padding == 0) // A pause in each write would add up to hours.
 	w.copies.wasSlow.Store(false)

@@ -23,3 +23,11 @@ var (
 	roomOf, keyOf                        func(*http.Request) string
 	sendDueInvoices                      func(ctx context.Context, epoch uint64) error
 )
+
+var room struct {
+	Epoch     uint64
+	Points    int
+	load      func(ctx context.Context, epoch uint64) error
+	save      func(context.Context) error
+	saveLater func(clusterkit.FencingToken) bool
+}
