@@ -66,6 +66,7 @@
 // Package [github.com/skshohagmiah/clusterkit/replica] provides replicated tables
 // of Go values, with scans, watches and transactions. It routes requests,
 // replicates writes and moves data, so you need neither the lookups nor the hook.
+// With its Method and Watch, each key is a durable object, or virtual actor.
 // Package [github.com/skshohagmiah/clusterkit/cache] caches the values of a
 // database on their owners.
 //
@@ -91,7 +92,7 @@
 // # If code must run on one node
 //
 // [ClusterKit.Route] serves each HTTP request on the primary of its key, so all
-// members of a chat room meet in one process. [ClusterKit.Singleton] runs a
+// requests for one key meet in one process. [ClusterKit.Singleton] runs a
 // background job on one node. Both can overlap with their successors after a
 // network cut. [Routes and jobs] says what to do about that, and when to choose
 // [ClusterKit.RunOnPrimary], the Reconcile method of a table, or the locks of

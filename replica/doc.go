@@ -17,6 +17,13 @@
 // [Table.Reconcile] acts on them. Other programs use [Dial] or [Table.ServeHTTP]. Package clustertest runs a
 // cluster inside a test. docs/tables.md is a guide.
 //
+// # Objects
+//
+// With [Method] and [Table.Watch], each key is a durable object, such as a game room or a document. Orleans, Akka and
+// Proto.Actor call that a grain, an entity or a virtual actor. Its methods run one at a time on its primary, and each
+// call takes effect once. It needs no activation or passivation, and [Table.Reconcile] gives it timers, or reminders.
+// docs/objects.md is a guide.
+//
 // # Guarantees
 //
 // Operations on one key are linearizable, and transactions are serializable. A write is acknowledged when it is
