@@ -8,7 +8,7 @@
 //	NODE_ID=node-1 DATA_DIR=data/1 HTTP_ADDR=127.0.0.1:8080 ./chat &
 //	NODE_ID=node-2 DATA_DIR=data/2 HTTP_ADDR=127.0.0.1:8081 APP_ADDR=127.0.0.1:9081 JOIN_ADDR=127.0.0.1:8080 ./chat &
 //	NODE_ID=node-3 DATA_DIR=data/3 HTTP_ADDR=127.0.0.1:8082 APP_ADDR=127.0.0.1:9082 JOIN_ADDR=127.0.0.1:8080 ./chat &
-//	websocat ws://127.0.0.1:9081/rooms/lobby           # or any other WebSocket client; starts with the last 50 messages
+//	websocat ws://127.0.0.1:9081/rooms/lobby           # or another WebSocket client; starts with the last 50 messages
 //	websocat 'ws://127.0.0.1:9082/rooms/lobby?after=1' # starts with message 2
 //
 // Send "hello", and all members receive it with its number: "1 hello". They receive each message once and in order.
@@ -24,6 +24,7 @@ import (
 	"errors"
 	"fmt"
 	"log"
+	"log/slog"
 	"net/http"
 	"net/url"
 	"os"
@@ -142,11 +143,11 @@ func (c *chat) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	directions.Go(func() { cancel(c.receive(ctx, conn, name)) })
 	directions.Go(func() { cancel(c.deliver(ctx, conn, name, after)) })
 	directions.Wait()
-	log.Printf("a member has left %s: %v", name, context.Cause(ctx))
+	slog.Info("a member has left", "room", name, "cause", context.Cause(ctx))
 }
 
 // deliver sends a member each message whose number is above sent. Watch may skip from a room with 3 messages to one
-// with 47, so deliver counts what it has sent. A slow member needs no queue, and delays nobody.
+// with 47, so deliver counts what it has sent. A slow member needs no queue, and delays no other member.
 func (c *chat) deliver(ctx context.Context, conn *websocket.Conn, name string, sent int) error {
 	for event, err := range c.rooms.Watch(ctx, roomKey(name)) {
 		if err != nil {
