@@ -65,6 +65,7 @@ func (c *ClusterKit) Mount(handler http.Handler, options ...WorkloadOption) {
 // The handler runs at most once for each request. The route itself responds with these statuses, or with these
 // codes to a client of gRPC or Connect:
 //   - 400 or InvalidArgument if keyOf returns "" or more than 4,096 bytes.
+//   - 413 or ResourceExhausted if keyOf returns "" after it has tried to read more than 1 MiB.
 //   - 503 or Unavailable if it finds no reachable owner for five seconds. The handler has not run.
 //   - 502 or Unknown if the owner failed or lost the key before it responded. The handler may have run.
 //   - 504 or DeadlineExceeded if the owner has not responded a second after the request's deadline.
@@ -75,6 +76,7 @@ func (c *ClusterKit) Mount(handler http.Handler, options ...WorkloadOption) {
 //
 // The handler may be a *grpc.Server. Stop the node before you call its GracefulStop, which discards the replies of the
 // calls in flight. A client's retry policy retries the route's Unavailable, but never the handler's own errors.
+// It may also retry a call whose connection broke, although that call may have run.
 //
 // A route that is never idle, and calls itself within one partition in every request, cannot finish its requests for a
 // move. Give the inner calls their own route.

@@ -57,7 +57,11 @@ type transport struct {
 func (t *transport) RoundTrip(original *http.Request) (*http.Response, error) {
 	request := original.Clone(original.Context())
 	request.Body = cmp.Or(request.Body, noBody) // As in a server, keyOf may read the body of any request.
-	key, request := keyed.FindKey(request, t.keyOf)
+	key, request, err := keyed.FindKey(request, t.keyOf)
+	if err != nil {
+		_ = request.Body.Close()
+		return nil, outcome.Wrap(ErrUnavailable, err)
+	}
 	if t.client.opts.hashTags {
 		key, _ = ring.HashTag(key)
 	}

@@ -151,6 +151,19 @@ func TestTransport_LeavesTheRequestAndClosesItsBody(t *testing.T) {
 	})
 }
 
+func TestTransport_ExplainsThatTheKeyIsOutOfReach(t *testing.T) {
+	runService(t, func(t *testing.T, s *service) {
+		transport := s.client.Transport(func(r *http.Request) string { return r.FormValue("key") })
+		body := &stream{Reader: strings.NewReader("key=k&fill=" + strings.Repeat("x", 2<<20))}
+		request, _ := http.NewRequestWithContext(t.Context(), http.MethodPost, serviceURL+"/plain", body)
+		request.Header.Set("Content-Type", "application/x-www-form-urlencoded")
+		_, err := summarize(transport.RoundTrip(request))
+		if !errors.Is(err, client.ErrUnavailable) || !strings.Contains(err.Error(), "MiB") || body.closes.Load() != 1 {
+			t.Errorf("got %v and %d closes, want ErrUnavailable with the limit, and one close", err, body.closes.Load())
+		}
+	})
+}
+
 func TestTransport_HasNoTimeoutButTheContext(t *testing.T) {
 	runService(t, func(t *testing.T, s *service) {
 		if got, err := send(t.Context(), s.client, "GET", "/echo?key=k&wait=40s", nil); got != "200 " {

@@ -198,7 +198,12 @@ func TestRoute_FindsKeys(t *testing.T) {
 		}
 		wantReply(t, c.send(0, "GET /whole", ""), 400, "no valid key")
 		wantReply(t, c.send(0, "GET /whole?key="+strings.Repeat("k", 4097), ""), 400, "no valid key")
-		wantReply(t, c.send(0, "POST /form", "key=a&text="+strings.Repeat("x", 1<<20), formHeader), 400, "no valid key")
+
+		formOf := func(prefix string, size int) string { return prefix + strings.Repeat("x", size-len(prefix)) }
+		wantReply(t, c.send(0, "POST /form", formOf("key=a&fill=", 1<<20), formHeader), 200, "")
+		wantReply(t, c.send(0, "POST /form", formOf("fill=", 1<<20), formHeader), 400, "no valid key")
+		wantReply(t, c.send(0, "POST /form", formOf("key=a&fill=", 1<<20+1), formHeader), 413, "in a header")
+		wantReply(t, c.send(0, "POST /whole", formOf("fill=", 2<<20), formHeader), 400, "no valid key")
 	})
 }
 

@@ -9,6 +9,7 @@ package keyed
 import (
 	"bytes"
 	"context"
+	"errors"
 	"io"
 	"maps"
 	"net/http"
@@ -27,10 +28,15 @@ const (
 	maxPeekBytes = 1 << 20
 )
 
+// ErrKeyOutOfReach means that a request may have a key, but that the key function could not read enough of its body.
+var ErrKeyOutOfReach = errors.New("the key function may read only 1 MiB of the body: " +
+	"send a smaller body, or put the key in a header or the URL")
+
 // FindKey calls keyOf. The returned request has the whole body, even if the function has read from it.
-func FindKey(r *http.Request, keyOf func(*http.Request) string) (string, *http.Request) {
+// The error is ErrKeyOutOfReach if keyOf has tried to read too much, and has then returned "".
+func FindKey(r *http.Request, keyOf func(*http.Request) string) (string, *http.Request, error) {
 	if r.Body == nil || r.Body == http.NoBody {
-		return keyOf(r), r
+		return keyOf(r), r, nil
 	}
 	var peeked bytes.Buffer
 	probe := *r
@@ -40,14 +46,17 @@ func FindKey(r *http.Request, keyOf func(*http.Request) string) (string, *http.R
 		_ = probe.MultipartForm.RemoveAll() // The request does not depend on these temporary files.
 	}
 	if peeked.Len() == 0 {
-		return key, r
+		return key, r, nil
 	}
 	restored := *r
 	restored.Body = struct {
 		io.Reader
 		io.Closer
 	}{io.MultiReader(&peeked, r.Body), r.Body}
-	return key, &restored
+	if key == "" && peeked.Len() > maxPeekBytes {
+		return "", &restored, ErrKeyOutOfReach
+	}
+	return key, &restored, nil
 }
 
 // attemptKey is the context key of an *atomic.Value, which holds the ID of an attempt until ClaimAttempt takes it.

@@ -116,7 +116,12 @@ func (rt *Route) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		writeUnavailable(w, r, attemptID, errStopping)
 		return
 	}
-	key, r := keyed.FindKey(normalize(r), rt.keyOf)
+	key, r, err := keyed.FindKey(normalize(r), rt.keyOf)
+	if err != nil {
+		rt.counts[outcomeInvalid].Add(1)
+		failure{http.StatusRequestEntityTooLarge, err.Error()}.respond(w, r)
+		return
+	}
 	if key == "" || len(key) > maxKeyBytes {
 		rt.counts[outcomeInvalid].Add(1)
 		failure{http.StatusBadRequest, fmt.Sprintf("the request has no valid key for %v: send a key of 1 to %d bytes",
