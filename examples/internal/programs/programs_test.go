@@ -12,6 +12,9 @@ import (
 // examplesDir is the root of the module of the examples.
 const examplesDir = "../.."
 
+// examplesModule is the path of that module.
+const examplesModule = "github.com/skshohagmiah/clusterkit/examples"
+
 // program is a small example, and an HTTP request that uses its node. The method is empty if it speaks no plain HTTP.
 type program struct {
 	name   string
@@ -29,9 +32,11 @@ var programs = []program{
 	{"kv", "PUT", "/color"},
 	{"files", "PUT", "/files/empty"},
 	{"cache", "GET", "/reports/sales"},
+	{"grpc", "", ""},
 }
 
-// A command without a README is a small program. It must be in the list above, and need no other file of the examples.
+// A command without a README is a small program. It must be in the list above, and need no other file of the examples,
+// except for the generated code in its subdirectories.
 func TestPrograms_AreOneFile(t *testing.T) {
 	t.Parallel()
 	mains, err := filepath.Glob(filepath.Join(examplesDir, "*", "main.go"))
@@ -57,6 +62,9 @@ func TestPrograms_AreOneFile(t *testing.T) {
 			t.Errorf("%s has the files %v, want only main.go", name, pkg.GoFiles)
 		}
 		for _, path := range pkg.Imports {
+			if strings.HasPrefix(path, examplesModule+"/"+name+"/") {
+				continue // buildCopies takes only generated code from there.
+			}
 			if strings.Contains(path, "/clusterkit/examples") || strings.Contains(path, "/internal") {
 				t.Errorf("%s imports %s, so a copy of its file does not build", name, path)
 			}

@@ -4,8 +4,10 @@ package programs
 
 import (
 	"bufio"
+	"bytes"
 	"context"
 	"fmt"
+	"io/fs"
 	"net"
 	"net/http"
 	"os"
@@ -69,14 +71,23 @@ func TestPrograms_RunInAnotherModuleUntilASignal(t *testing.T) {
 	}
 }
 
-// buildCopies copies the main.go of each program into a new module, and builds it there without a network. The module
-// has the requirements of the examples, but not their packages. buildCopies returns the directory of the binaries.
+// copyModule is the path of the module that buildCopies creates.
+const copyModule = "example.com/copy"
+
+// buildCopies copies the main.go and the generated code of each program into a new module, and builds it there without
+// a network. The module has the requirements of the examples, but not their packages. buildCopies returns the
+// directory of the binaries.
 func buildCopies(t *testing.T, programs []program) string {
 	t.Helper()
 	module, bin := t.TempDir(), t.TempDir()
 	files := []string{"go.mod", "go.sum"}
 	for _, p := range programs {
 		files = append(files, filepath.Join(p.name, "main.go"))
+		generated, err := fs.Glob(os.DirFS(examplesDir), p.name+"/*/*.pb.go")
+		if err != nil {
+			t.Fatal(err)
+		}
+		files = append(files, generated...)
 	}
 	for _, file := range files {
 		copyFile(t, filepath.Join(examplesDir, file), filepath.Join(module, file))
@@ -86,7 +97,7 @@ func buildCopies(t *testing.T, programs []program) string {
 		t.Fatal(err)
 	}
 	for _, args := range [][]string{
-		{"mod", "edit", "-module=example.com/copy", "-replace=github.com/skshohagmiah/clusterkit=" + library},
+		{"mod", "edit", "-module=" + copyModule, "-replace=github.com/skshohagmiah/clusterkit=" + library},
 		{"build", "-o", bin, "./..."},
 	} {
 		cmd := exec.CommandContext(t.Context(), "go", args...)
@@ -98,6 +109,7 @@ func buildCopies(t *testing.T, programs []program) string {
 	return bin
 }
 
+// copyFile copies a file, and points its imports of the examples at copyModule.
 func copyFile(t *testing.T, from, to string) {
 	t.Helper()
 	content, err := os.ReadFile(from)
@@ -105,6 +117,7 @@ func copyFile(t *testing.T, from, to string) {
 		err = os.MkdirAll(filepath.Dir(to), 0o700)
 	}
 	if err == nil {
+		content = bytes.ReplaceAll(content, []byte(`"`+examplesModule), []byte(`"`+copyModule))
 		err = os.WriteFile(to, content, 0o600)
 	}
 	if err != nil {
