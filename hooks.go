@@ -42,10 +42,9 @@ func (c *ClusterKit) OnPartitionChange(f func(partitionID string, copyFrom *Node
 // Write, Read and a route's ServeHTTP for the keys of its partition. Its calls for another partition
 // wait for that promotion, and fail like any other. IsPrimary, Token, tables and locks do not wait.
 //
-// During RoleRevoked the partition serves nothing, and in a split no partition does. A call to it with
-// the hook's context fails immediately with ErrInvalid, so save to tables in [ClusterKit.RunOnPrimary].
-// If the hook returns or wraps that error, the move continues without a retry, and Health reports it.
-// Calls with another context, or to other partitions that are moving, can stall the move instead.
+// During RoleRevoked the partition serves nothing, so save to tables in [ClusterKit.RunOnPrimary]. A call
+// with the hook's context fails immediately with ErrInvalid if its partition waits for the hook. If the
+// hook returns only that error, Health reports it, and the move continues as if the hook had succeeded.
 //
 // A primary that is cut off gets RoleRevoked when its jobs end (see Failover.RideThrough), unless it
 // may serve without a quorum. It gets another transition when it reaches the cluster again. A node

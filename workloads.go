@@ -191,7 +191,7 @@ func WithHashTags() WorkloadOption {
 // wait as long. A move that only balances the cluster waits for up to twice the period.
 //
 // A canceled handler of a route has one second to return before the next owner starts. If this option sets a longer
-// period, the handler gets that period again instead, while new requests for the partition wait.
+// period, the handler gets that period again instead, within the time of a stop. New requests for the partition wait.
 //
 // A job is canceled first, and has the period to return. Afterwards its successor starts regardless.
 //

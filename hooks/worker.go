@@ -3,7 +3,6 @@ package hooks
 import (
 	"cmp"
 	"context"
-	"errors"
 	"slices"
 	"time"
 
@@ -338,10 +337,10 @@ func (d *Dispatcher) deliverAssignment(ctx context.Context, j job) (result jobRe
 	return result
 }
 
-// excuseRefusal returns the error of a hook, unless that hook has called its own revoked partition. Each retry would
-// fail in the same way, while the partition serves nothing. So the handover continues, and Problems reports the mistake.
+// excuseRefusal returns the error of a hook, unless that hook has called a partition that waits for it. Each retry
+// would fail in the same way, while the partition serves nothing. So the handover continues, and Problems reports it.
 func (d *Dispatcher) excuseRefusal(j job, err error) error {
-	if j.assignment.Role != topology.RoleRevoked || !errors.Is(err, revocation.ErrRefused) {
+	if j.assignment.Role != topology.RoleRevoked || !revocation.IsOnlyCause(err) {
 		return err
 	}
 	d.config.Logger.Error("handover continues without what a hook could not save",

@@ -8,12 +8,14 @@ import (
 	"net/http"
 	"net/http/httptest"
 	"strings"
+	"sync"
 	"sync/atomic"
 	"testing"
 	"time"
 
 	"github.com/skshohagmiah/clusterkit"
 	"github.com/skshohagmiah/clusterkit/cache"
+	"github.com/skshohagmiah/clusterkit/internal/control/revocation"
 	"github.com/skshohagmiah/clusterkit/internal/testutil/bubble"
 	"github.com/skshohagmiah/clusterkit/internal/util/wakeup"
 	"github.com/skshohagmiah/clusterkit/replica"
@@ -163,12 +165,7 @@ func newRevokedCluster(t *testing.T) (c ownerCluster, calls map[string]keyCall, 
 func TestRevokedHook_CallsToItsOwnPartitionFailImmediately(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		c, calls, setHook := newRevokedCluster(t)
-		own, other := c.keyOn(1), ""
-		for i := 0; other == ""; i++ {
-			if p := c.partitionOf(fmt.Sprint(i)); p.Primary == nodeID(1) && p.Index != c.partitionOf(own).Index {
-				other = fmt.Sprint(i)
-			}
-		}
+		own, other := c.keysInTwoPartitionsOn(1)
 		hookCtx := make(chan context.Context, 1)
 		setHook(func(ctx context.Context, _ int) error {
 			for name, call := range calls {
@@ -176,7 +173,7 @@ func TestRevokedHook_CallsToItsOwnPartitionFailImmediately(t *testing.T) {
 				limited, cancel := context.WithTimeout(ctx, time.Second)
 				err := call(limited, own)
 				cancel()
-				if took := time.Since(began); took > 0 || !strings.Contains(fmt.Sprint(err), "RunOnPrimary") {
+				if took := time.Since(began); took > 0 || !revocation.IsOnlyCause(err) {
 					t.Errorf("%s returned %v after %v", name, err, took)
 				}
 				if name != "Route" && !errors.Is(err, clusterkit.ErrInvalid) {
@@ -245,4 +242,45 @@ func TestRevokedHook_RefusedCallIsReportedAndStallsNoWrite(t *testing.T) {
 			})
 		})
 	}
+}
+
+func TestRevokedHook_HooksThatCallEachOthersPartitionsDoNotStallAStop(t *testing.T) {
+	for _, name := range []string{"Set", "Update", "Route"} {
+		t.Run(name, func(t *testing.T) {
+			bubble.Test(t, func(t *testing.T) {
+				c, calls, setHook := newRevokedCluster(t)
+				first, second := c.keysInTwoPartitionsOn(1)
+				keyOfOther := map[int]string{c.partitionOf(first).Index: second, c.partitionOf(second).Index: first}
+				var entered sync.WaitGroup
+				entered.Add(len(keyOfOther))
+				var saved atomic.Int32
+				setHook(func(ctx context.Context, partition int) error {
+					entered.Done()
+					entered.Wait()
+					err := calls[name](ctx, keyOfOther[partition])
+					if err == nil {
+						saved.Add(1)
+					}
+					return err
+				})
+
+				wantNoError(t, shutDownWithin(c.Node(1), 2*time.Second))
+
+				if saved.Load() != 1 {
+					t.Errorf("%d hooks have saved, want only the second call refused", saved.Load())
+				}
+			})
+		})
+	}
+}
+
+func (c ownerCluster) keysInTwoPartitionsOn(node int) (first, second string) {
+	first = c.keyOn(node)
+	for i := range 1000 {
+		if p := c.partitionOf(fmt.Sprint(i)); p.Primary == nodeID(node) && p.Index != c.partitionOf(first).Index {
+			return first, fmt.Sprint(i)
+		}
+	}
+	c.t.Fatalf("%s is the primary of only one partition", nodeID(node))
+	return "", ""
 }

@@ -24,6 +24,7 @@ import (
 	"github.com/skshohagmiah/clusterkit/internal/control/fsm"
 	"github.com/skshohagmiah/clusterkit/internal/control/inflight"
 	"github.com/skshohagmiah/clusterkit/internal/control/lease"
+	"github.com/skshohagmiah/clusterkit/internal/control/revocation"
 	"github.com/skshohagmiah/clusterkit/internal/control/topology"
 	"github.com/skshohagmiah/clusterkit/internal/load"
 	"github.com/skshohagmiah/clusterkit/internal/util/wakeup"
@@ -65,8 +66,9 @@ type Manager struct {
 	meter       load.Meter
 	stranded    atomic.Bool
 
-	hookCount atomic.Int32 // the application's OnTransition hooks
-	addHookMu sync.Mutex   // makes hookCount number the hooks in the order of their calls
+	hookCount    atomic.Int32 // the application's OnTransition hooks
+	revokedHooks revocation.Hooks
+	addHookMu    sync.Mutex // makes hookCount number the hooks in the order of their calls
 
 	publishMu       sync.Mutex // held while view is replaced
 	storeGeneration atomic.Uint64

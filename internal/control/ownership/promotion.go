@@ -7,7 +7,6 @@ import (
 
 	"github.com/skshohagmiah/clusterkit/hooks"
 	"github.com/skshohagmiah/clusterkit/internal/control/inflight"
-	"github.com/skshohagmiah/clusterkit/internal/control/revocation"
 	"github.com/skshohagmiah/clusterkit/internal/control/topology"
 )
 
@@ -70,9 +69,7 @@ func (m *Manager) AddTransitionHook(dispatcher *hooks.Dispatcher, hook hooks.Tra
 		latest := m.view.Load().promotions[t.Partition]
 		if t.After == topology.RoleRevoked {
 			var end func()
-			ctx, end = revocation.Begin(ctx, revocation.Scope{
-				ClusterID: m.Topology().ClusterID, Partition: t.Partition, IsSplit: isSplit(t),
-			})
+			ctx, end = m.revokedHooks.Begin(ctx, t.Partition, m.Topology)
 			defer end()
 		}
 		if t.After != topology.RolePrimary {
@@ -92,13 +89,12 @@ func (m *Manager) AddTransitionHook(dispatcher *hooks.Dispatcher, hook hooks.Tra
 	})
 }
 
-func isSplit(t hooks.Transition) bool { return t.Reason == string(topology.ReasonSplit) }
-
 // endWork ends the jobs, requests and writes that use a store which t is about to demote. It waits a limited time.
 // Requests outlast a split, because their keys stay on this node.
 func (m *Manager) endWork(ctx context.Context, t hooks.Transition) {
+	isSplit := t.Reason == string(topology.ReasonSplit)
 	holds := m.holds.filter(func(h *Hold) bool {
-		return h.uses(m.view.Load(), t.Partition) && (!isSplit(t) || !h.isRequest())
+		return h.uses(m.view.Load(), t.Partition) && (!isSplit || !h.isRequest())
 	})
 	cancelHolds(holds)
 	awaitHolds(ctx, holds, inflight.CancelTimeout)

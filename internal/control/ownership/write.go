@@ -147,7 +147,7 @@ func (m *Manager) awaitOwnership(ctx context.Context, key string) (*public.Parti
 		return p, nil
 	}
 	if err := revocation.Refusal(ctx, v.topology.ClusterID, p.Index); err != nil {
-		return nil, errors.Join(err, v.notPrimaryError(p.Index))
+		return nil, outcome.Wrap(err, v.notPrimaryError(p.Index))
 	}
 
 	waitCtx, cancel := context.WithTimeout(ctx, primaryWaitTimeout)

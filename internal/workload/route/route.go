@@ -178,7 +178,7 @@ func (rt *Route) dispatch(w http.ResponseWriter, r *http.Request, to target) {
 }
 
 // isFinal reports whether further attempts would fail in the same way.
-func isFinal(err error) bool { return err == errStopping || errors.Is(err, revocation.ErrRefused) }
+func isFinal(err error) bool { return err == errStopping || err == revocation.ErrRefused }
 
 // isPartOfMove reports whether an attempt has failed because a planned move is making progress.
 func isPartOfMove(err error) bool { return err == ownership.ErrHeldBack || err == errReturned }

@@ -90,9 +90,6 @@ func (x *Exchange) run(ctx context.Context) error {
 		if routes.PartitionCount() != target.Count {
 			return tableerr.ErrSplit
 		}
-		if err := revocation.Refusal(ctx, routes.ClusterID(), target.Partition); err != nil {
-			return err
-		}
 		switch x.Attempt(ctx, routes) {
 		case StepDone:
 			return nil
@@ -110,6 +107,10 @@ func (x *Exchange) run(ctx context.Context) error {
 // Attempt sends the request once. The routes must have the partition count of the target.
 func (x *Exchange) Attempt(ctx context.Context, routes Routes) Step {
 	r, request := x.router, x.request
+	if err := revocation.Refusal(ctx, routes.ClusterID(), x.target.Partition); err != nil {
+		x.cause = err
+		return StepGiveUp
+	}
 	node, next := x.choosePrimary(routes)
 	if node == "" {
 		return next
@@ -248,9 +249,12 @@ func (x *Exchange) mayHaveApplied() bool {
 	return changesData || slices.ContainsFunc(w.Calls, isRemembered)
 }
 
-// GiveUp returns the error of the exchange, which matches either ErrUnknown or ErrUnavailable, and reports it to
+// GiveUp returns the error of the exchange, which usually matches ErrUnknown or ErrUnavailable, and reports it to
 // Config.OnGiveUp. reason is what has interrupted the exchange. It may be nil after a failed attempt.
 func (x *Exchange) GiveUp(reason error) error {
+	if x.cause == revocation.ErrRefused && !x.mayHaveApplied() {
+		return x.cause // The program is at fault, and ErrUnavailable would invite it to retry.
+	}
 	err := tableerr.Outcome(x.mayHaveApplied(), x.router.Explain(x.cause, reason))
 	if x.router.onGiveUp != nil {
 		x.router.onGiveUp(x.request, err)

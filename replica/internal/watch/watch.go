@@ -32,7 +32,6 @@ import (
 	"time"
 
 	"github.com/skshohagmiah/clusterkit/internal/auth/access"
-	"github.com/skshohagmiah/clusterkit/internal/control/revocation"
 	"github.com/skshohagmiah/clusterkit/internal/util/wakeup"
 	"github.com/skshohagmiah/clusterkit/replica/internal/policy"
 	"github.com/skshohagmiah/clusterkit/replica/internal/protocol"
@@ -253,9 +252,6 @@ func (s *Set) poll(
 			return tableerr.ErrSplit
 		case failures > 0 && time.Since(failingSince) >= UnreachableTimeout:
 			return unreachableError{x.GiveUp(nil)}
-		}
-		if err := revocation.Refusal(ctx, routes.ClusterID(), target.Partition); err != nil {
-			return err
 		}
 		release, err := s.admitPoll(ctx, target, request, failures > 0)
 		if err == errPollQueueTimeout {
