@@ -28,6 +28,14 @@ type Depositor interface {
 	Deposit(ctx context.Context, account, id string) (balance int64, err error)
 }
 
+// Scorer keeps a game room under each key. Its Client.Get returns the points of a room as a decimal number, or "".
+type Scorer interface {
+	// Score adds a point to a room, and fills the room up to the given number of players.
+	Score(ctx context.Context, room string, players int) error
+	// Foul makes a call that the room refuses. It returns nil if it has received that refusal.
+	Foul(ctx context.Context, room string) error
+}
+
 // Appender extends values. Unlike a write, an append shows if it takes effect twice.
 type Appender interface {
 	// Append adds a suffix to the value of a key. An absent key has the value "".

@@ -45,6 +45,10 @@ func Kinds() []Kind {
 		numbered("mixed", Mix{Reads: 1, Writes: 1}),
 		{Name: "overwrite", Keys: 10_000, Verified: true, Operation: overwrite},
 		{Name: "deposit", Keys: 10_000, Verified: true, Operation: deposit},
+		rooms{name: "small-rooms", keys: 10_000}.kind(),
+		rooms{name: "large-rooms", keys: 300, players: largeRoomPlayers}.kind(),
+		rooms{name: "busy-room", keys: 1, players: largeRoomPlayers}.kind(),
+		rooms{name: "refusing-room", keys: 1, players: largeRoomPlayers, failing: 0.5}.kind(),
 	}
 }
 
