@@ -353,7 +353,7 @@ func TestUpdate_IsolatesCombinedCalls(t *testing.T) {
 			var options rawtable.WriteOptions
 			_, err := a.numbers.raw.Update(ctx, "key", options, func(state *combiner.State) (err error) {
 				revision = state.Revision // Only the first change of a write sees a stored revision.
-				got, err = a.numbers.modify("key", state, change)
+				got, err = modify(a.numbers.values, "key", state, change)
 				return err
 			})
 			mu.Lock()

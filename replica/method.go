@@ -8,6 +8,7 @@ import (
 	"github.com/skshohagmiah/clusterkit/internal/codec"
 	"github.com/skshohagmiah/clusterkit/replica/internal/combiner"
 	"github.com/skshohagmiah/clusterkit/replica/internal/protocol"
+	"github.com/skshohagmiah/clusterkit/replica/internal/rawtable"
 	"github.com/skshohagmiah/clusterkit/replica/internal/tableerr"
 )
 
@@ -87,7 +88,7 @@ func (m *method[V, A, R]) run(key string, stored *combiner.State, call protocol.
 		return nil, fmt.Errorf("replica: read the argument of method %q: %w", m.name, err)
 	}
 	var encodedResult []byte
-	_, err = m.table.modify(key, stored, func(value *V, state *KeyState) error {
+	_, err = modify(m.table.valuesOfRound(stored), key, stored, func(value *V, state *KeyState) error {
 		result, err := m.f(value, state, argument)
 		if err != nil {
 			return err
@@ -99,6 +100,16 @@ func (m *method[V, A, R]) run(key string, stored *combiner.State, call protocol.
 		return nil, err
 	}
 	return encodedResult, nil
+}
+
+// valuesOfRound returns the Values that all methods in the round of stored share.
+func (t *Table[V]) valuesOfRound(stored *combiner.State) rawtable.Values[V] {
+	values, ok := (*stored.Shared).(rawtable.Values[V])
+	if !ok {
+		values = t.values.WithEditor()
+		*stored.Shared = values
+	}
+	return values
 }
 
 func (m *method[V, A, R]) call(ctx context.Context, key string, argument A, options ...WriteOption) (R, error) {

@@ -42,9 +42,11 @@ func (s *KeyState) SetTTL(ttl time.Duration) { s.ttl, s.err = rawtable.TTLSettin
 
 // modify calls f with the value in stored, and puts the result there. After an error stored is unchanged.
 // The caller guards the call.
-func (t *Table[V]) modify(key string, stored *combiner.State, f func(*V, *KeyState) error) (value V, err error) {
+func modify[V any](
+	values rawtable.Values[V], key string, stored *combiner.State, f func(*V, *KeyState) error,
+) (value V, err error) {
 	if stored.Exists {
-		if value, err = t.values.Decode(key, stored.Value); err != nil {
+		if value, err = values.Decode(key, stored.Value); err != nil {
 			return value, err
 		}
 	}
@@ -57,7 +59,7 @@ func (t *Table[V]) modify(key string, stored *combiner.State, f func(*V, *KeySta
 		var zero V
 		return zero, nil
 	}
-	encoded, err := t.values.Encode(key, value, stored.Exists, stored.Value)
+	encoded, err := values.Encode(key, value, stored.Exists, stored.Value)
 	if err != nil {
 		return value, err
 	}
@@ -85,7 +87,8 @@ func (t *Table[V]) Update(
 ) (V, error) {
 	var value, zero V
 	earlier, err := t.raw.Update(ctx, key, collectWriteOptions(options), func(stored *combiner.State) (err error) {
-		value, err = t.modify(key, stored, f)
+		// The caller keeps the value and may change it, so the other Updates of the round must not copy from it.
+		value, err = modify(t.values.WithEditor(), key, stored, f)
 		return err
 	})
 	switch {

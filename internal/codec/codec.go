@@ -58,8 +58,9 @@ type Codec interface {
 type Typed[V any] struct {
 	codec     Codec
 	format    *format
-	shape     *shape // nil unless the codec is CBOR or JSON
-	jsonShape *shape // of the form that ToJSON returns, except for protobuf
+	shape     *shape  // nil unless the codec is CBOR or JSON
+	jsonShape *shape  // of the form that ToJSON returns, except for protobuf
+	copier    *copier // nil unless the codec is CBOR and readBack is false
 	schema    schema
 	readBack  bool // some values of V do not survive the codec
 	unbounded bool // values of V can have any depth
@@ -112,6 +113,9 @@ func For[V any](c Codec) (*Typed[V], error) {
 	t.readBack = in.readBack || t.format != cborFormat
 	t.unbounded = in.unbounded
 	t.encodingVaries = in.encodingVaries || t.format == customFormat
+	if !t.readBack {
+		t.copier = newCopier(typ, map[reflect.Type]*copier{})
+	}
 	return t, nil
 }
 
@@ -130,24 +134,35 @@ func (t *Typed[V]) Name() string { return t.schema.Codec }
 
 // Encode returns the stored form of v, which may be empty. It returns ErrType if v would not come
 // back equal.
-func (t *Typed[V]) Encode(v V) (data []byte, err error) {
+func (t *Typed[V]) Encode(v V) ([]byte, error) {
+	result, err := t.encode(v)
+	return result.data, err
+}
+
+func (t *Typed[V]) encode(v V) (_ encoded[V], err error) {
 	defer classify(&err, ErrType)
+	var none encoded[V]
 	if t.unbounded && t.format.tooDeep(reflect.ValueOf(v), maxDepth) {
-		return nil, fmt.Errorf("the %T has more than %d levels: flatten it", v, maxDepth)
+		return none, fmt.Errorf("the %T has more than %d levels: flatten it", v, maxDepth)
 	}
-	data, err = t.codec.Marshal(&v)
-	if err != nil || !t.readBack {
-		return data, err
+	data, err := t.codec.Marshal(&v)
+	switch {
+	case err != nil:
+		return none, err
+	case t.copier != nil:
+		return encoded[V]{data: data, known: data, value: v, origin: originProgram}, nil
+	case !t.readBack:
+		return encoded[V]{data: data}, nil
 	}
-	decoded, _, err := t.decode(data)
+	decoded, known, err := t.decode(data)
 	if err != nil {
-		return nil, fmt.Errorf("the %T cannot be read back: %w", v, err)
+		return none, fmt.Errorf("the %T cannot be read back: %w", v, err)
 	}
 	if path, differs := t.difference(&v, &decoded); differs {
-		return nil, fmt.Errorf("%T%s would come back changed: use a type that the %s codec preserves",
+		return none, fmt.Errorf("%T%s would come back changed: use a type that the %s codec preserves",
 			v, path, t.Name())
 	}
-	return data, nil
+	return encoded[V]{data: data, known: known, value: decoded, origin: originDecoder}, nil
 }
 
 // Decode returns the value that data encodes. It ignores fields that V lacks, and returns
@@ -210,54 +225,12 @@ func (t *Typed[V]) decode(data []byte) (v V, known []byte, err error) {
 // stored. It preserves the fields of stored that V lacks, or returns ErrTypeMismatch if it cannot
 // tell where they belong. It returns ErrType as Encode does. Use Encode if the key has no value.
 func (t *Typed[V]) Reencode(stored []byte, updated V) ([]byte, error) {
-	data, err := t.Encode(updated)
-	if err != nil {
-		return nil, err
-	}
-	return t.preserveUnknown(stored, data, updated)
-}
-
-var errUnknownFields = errors.New("the update would drop fields that this program does not know: " +
-	"upgrade the program, or replace the whole value with Set")
-
-func (t *Typed[V]) preserveUnknown(stored, data []byte, updated V) (merged []byte, err error) {
-	defer classify(&err, ErrTypeMismatch)
-	if t.codec == (rawCodec{}) {
-		return data, nil
-	}
-	old, known, err := t.decode(stored)
-	if err != nil {
-		return nil, err
-	}
-	if t.codec == (protoCodec{}) {
-		if !keepsUnknown(any(old).(proto.Message), any(updated).(proto.Message)) {
-			return nil, errUnknownFields
-		}
-		return data, nil
-	}
-	if t.shape == nil {
-		merged, err = t.mergeCustom(stored, &old, data)
-	} else {
-		merged, err = t.format.merge(t.shape, stored, known, data)
-	}
-	if err != nil || bytes.Equal(merged, data) {
-		return merged, err
-	}
-	// A preserved field can shadow a known one, because encoding/json ignores the case of names.
-	result, _, err := t.decode(merged)
-	if _, differs := t.difference(&updated, &result); err != nil || differs {
-		return nil, errUnknownFields
-	}
-	return merged, nil
+	return t.NewEditor().Reencode(stored, updated)
 }
 
 // mergeCustom is merge for a custom codec. If the codec writes JSON or CBOR, mergeCustom assumes that it names
 // fields as the built-in codec does. The caller verifies that by decoding the result.
-func (t *Typed[V]) mergeCustom(stored []byte, old *V, updated []byte) ([]byte, error) {
-	known, err := t.codec.Marshal(old)
-	if err != nil {
-		return nil, err
-	}
+func (t *Typed[V]) mergeCustom(stored, known, updated []byte) ([]byte, error) {
 	if isPermutation(stored, known) {
 		return updated, nil
 	}

@@ -56,15 +56,18 @@ type State struct {
 	// Seq and Clock are the values that replica.KeyState reports.
 	Seq   uint64
 	Clock time.Duration
+	// Shared points to a variable in which the functions of a round may cache work, such as a decoded value. The round
+	// does not restore it when it drops the state of a function, so a reader must check that it still fits Value.
+	Shared *any
 }
 
 // Set replaces the value and the TTL setting of the key.
 func (s *State) Set(value []byte, ttl time.Duration) {
-	*s = State{Exists: true, Value: value, TTL: ttl, Seq: s.Seq, Clock: s.Clock}
+	*s = State{Exists: true, Value: value, TTL: ttl, Seq: s.Seq, Clock: s.Clock, Shared: s.Shared}
 }
 
 // Delete removes the key.
-func (s *State) Delete() { *s = State{Seq: s.Seq, Clock: s.Clock} }
+func (s *State) Delete() { *s = State{Seq: s.Seq, Clock: s.Clock, Shared: s.Shared} }
 
 // stage is the progress of a modification.
 type stage uint8

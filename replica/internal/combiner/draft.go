@@ -26,7 +26,9 @@ const (
 type draft struct {
 	// state is what the next function starts with.
 	state State
-	write protocol.Write
+	// shared is the variable of State.Shared.
+	shared any
+	write  protocol.Write
 	// size is write.Size().
 	size int
 	// applied has the participant of each call in write. pending are the participants whose functions may still run.
@@ -38,7 +40,7 @@ func newDraft(key protocol.Key, participants []*Modification, read *protocol.Res
 	d := &draft{pending: participants}
 	d.state = State{
 		Exists: record.Exists, Value: record.Value, Revision: record.Revision, TTL: record.TTLSetting(),
-		Seq: read.Revision + 1, Clock: read.Clock,
+		Seq: read.Revision + 1, Clock: read.Clock, Shared: &d.shared,
 	}
 	d.write = protocol.Write{
 		Scope: key, LockID: read.LockID, ReadEpoch: read.Epoch,

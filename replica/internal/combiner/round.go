@@ -134,6 +134,7 @@ func (c *Combiner) readAndWrite(
 	} else {
 		c.applyInSlot(ctx, d)
 	}
+	d.shared = nil // No limit counts its memory, and the write may take long.
 	elapsed := time.Since(started)
 	if len(d.applied) == 0 || ctx.Err() != nil {
 		return false
