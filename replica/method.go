@@ -26,6 +26,17 @@ type Call[A, R any] func(ctx context.Context, key string, argument A, options ..
 // only a few methods of a table run at a time. A call that waits too long for them fails with [ErrOverloaded].
 // Stop waits up to 2 s for the running methods.
 //
+// The calls of one key run one at a time. Those that wait together are replicated as one write, and each still has
+// its own revision and its own event in WatchPrefix. Each call gets its own copy of the value, equal to what Get would
+// return for it. A call that fails or panics therefore changes nothing, even if it has already changed a map in the
+// value. A field that is not stored, such as one with the tag cbor:"-", carries nothing to the next call. The function
+// must not keep any part of the value after it returns, because the next call's copy may be made from it.
+//
+// Each successful call encodes the whole value, so its cost grows with the size. Suppose that 30 calls wait for a game
+// room of structs, slices, maps, strings and numbers. The primary decodes it once, and encodes it 30 times. It also
+// decodes each new value if it must verify that the value comes back equal. That applies to every codec but CBOR, and
+// to a value with a time.Time, an interface, its own marshaler or fields of a newer build, for example.
+//
 // Declare the method before Start, with the same name and types on every node. If the declaration is
 // invalid, Start and the Call return the error. On a table of Dial only the name and the types matter,
 // and f may be nil. The argument and the result use the default codec.

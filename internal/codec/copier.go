@@ -57,8 +57,8 @@ func newCopier(t reflect.Type, started map[reflect.Type]*copier) *copier {
 	return c
 }
 
-// copy sets the zero value target to a copy of source, which Encode must have accepted. It reports false if source has
-// a NaN, whose bits only the decoder can tell.
+// copy sets the zero value target to a copy of source, which Encode must have accepted. It reports false if only the
+// decoder can tell the result, as for the bits of a NaN, or for an empty slice that may come back as nil.
 func (c *copier) copy(target, source reflect.Value) bool {
 	// Of an embedded struct with an unexported type, only the fields can be set.
 	if c.isFlat && target.CanSet() {
@@ -90,8 +90,8 @@ func (c *copier) copy(target, source reflect.Value) bool {
 func (c *copier) copyFields(target, source reflect.Value) bool {
 	for _, field := range c.fields {
 		value := source.Field(field.index)
-		if field.omitsEmpty && isOmitted(value) {
-			continue
+		if field.omitsEmpty && isEmptyButNotZero(value) {
+			return false
 		}
 		if !field.copy(target.Field(field.index), value) {
 			return false
@@ -100,12 +100,12 @@ func (c *copier) copyFields(target, source reflect.Value) bool {
 	return true
 }
 
-// isOmitted finds the values that omitempty turns into the zero value: an empty slice or map, and a negative zero.
-func isOmitted(v reflect.Value) bool {
+// isEmptyButNotZero finds the values that omitempty may change: an empty slice or map, and a negative zero.
+func isEmptyButNotZero(v reflect.Value) bool {
 	if v.Kind() == reflect.Slice || v.Kind() == reflect.Map {
-		return v.Len() == 0
+		return v.Len() == 0 && !v.IsNil()
 	}
-	return v.CanFloat() && v.Float() == 0
+	return v.CanFloat() && v.Float() == 0 && math.Signbit(v.Float())
 }
 
 func (c *copier) copyElements(target, source reflect.Value) bool {
