@@ -28,7 +28,8 @@
 //
 // A caller must not notice that it shares a round:
 //
-//   - The write has a mutation for each change, so each gets a revision and a watch event.
+//   - The write has a mutation for each change, so each gets a revision and a watch event. The log packs
+//     similar values, so that this costs little.
 //   - Each function works on a copy of the state. The round drops the copy if the function fails, or if its
 //     caller has left before it returns.
 //   - The primary refuses a whole write because of one stale, repeated or fenced call, since the later values

@@ -17,7 +17,7 @@ import (
 //
 //	the partition's clock and the entry's revision
 //	the number of receipts, and for each a call's ID and result
-//	changes until the end: a ChangeKind, a storage key and, for a put or a range, more bytes
+//	changes until the end: a ChangeKind, a storage key and, for some kinds, more bytes
 //
 // The changes have the entry's revision, with one exception. An entry that combines several calls may change
 // their key repeatedly. Each of those changes has the revision before that of the next one.
@@ -38,7 +38,13 @@ const (
 	ChangePurged
 	// ChangeDeleteRange removes a part of a CommandLog. The end of the range takes the place of the stored bytes.
 	ChangeDeleteRange
+	// ChangePacked stands for several changes of a key that the same entry changes again later; see Change.Unpack.
+	ChangePacked
 )
+
+func (k ChangeKind) hasValue() bool {
+	return k == ChangePut || k == ChangeDeleteRange || k == ChangePacked
+}
 
 // Change is one blind write to storage. Its slices point into the entry.
 type Change struct {
@@ -55,11 +61,13 @@ type Builder struct {
 	Changes  int
 
 	data []byte
+	// packed is the buffer of pack.
+	packed []byte
 }
 
 // Reset starts an entry with a receipt for each call that has not failed.
 func (b *Builder) Reset(now Clocks, revision uint64, calls []protocol.Call) {
-	*b = Builder{data: b.data[:0], Now: now, Revision: revision}
+	*b = Builder{data: b.data[:0], packed: b.packed, Now: now, Revision: revision}
 	b.data = wire.AppendUint(wire.AppendDuration(b.data, now[PartitionClock]), revision)
 	receipts := 0
 	for i := range calls {
@@ -104,6 +112,7 @@ func (b *Builder) newRecord(revision uint64, m *protocol.Mutation) Record {
 // AddSuperseded adds the changes that precede the entry's last change of a key. They are for watchers. Storage
 // applies an entry atomically, so no read sees them, and they need no place in the expiry index.
 func (b *Builder) AddSuperseded(key []byte, mutations []protocol.Mutation) {
+	start := len(b.data)
 	revision := b.Revision - uint64(len(mutations))
 	for i := range mutations {
 		if m := &mutations[i]; m.Delete {
@@ -113,6 +122,7 @@ func (b *Builder) AddSuperseded(key []byte, mutations []protocol.Mutation) {
 		}
 		revision++
 	}
+	b.pack(key, start)
 }
 
 func (b *Builder) addRecord(key []byte, next Record) {
@@ -182,26 +192,26 @@ func (r *Reader) NextChange() (c Change, ok bool) {
 	}
 	c.Kind = ChangeKind(r.Byte())
 	c.Key = r.Bytes()
-	if c.Kind == ChangePut || c.Kind == ChangeDeleteRange {
+	if c.Kind.hasValue() {
 		c.value = r.Bytes()
 	}
 	minKeyBytes := KeyPrefixBytes
 	if c.ConcernsDrop() {
 		minKeyBytes += dropIndexBytes
 	}
-	if c.Kind < ChangePut || c.Kind > ChangeDeleteRange || len(c.Key) < minKeyBytes {
+	if c.Kind < ChangePut || c.Kind > ChangePacked || len(c.Key) < minKeyBytes {
 		r.Fail()
 	}
 	return c, r.Err() == nil
 }
 
-// NextEffectiveChange is like NextChange, but skips each change that the following one overwrites.
+// NextEffectiveChange is like NextChange, but skips a ChangePacked, and each change that the following one overwrites.
 func (r *Reader) NextEffectiveChange() (c Change, ok bool) {
 	c, ok = r.NextChange()
 	for ok && r.More() {
 		ahead := *r
 		next, found := ahead.NextChange()
-		if !found || !bytes.Equal(next.Key, c.Key) {
+		if !found || (c.Kind != ChangePacked && !bytes.Equal(next.Key, c.Key)) {
 			break
 		}
 		c = next
@@ -210,7 +220,8 @@ func (r *Reader) NextEffectiveChange() (c Change, ok bool) {
 	return c, ok
 }
 
-// Record returns the state of the key after the change. The key must not be in the expiry index.
+// Record returns the state of the key after the change. The key must not be in the expiry index, and the change must
+// not be packed.
 func (c Change) Record() Record {
 	if c.Kind != ChangePut {
 		return Record{}
@@ -247,13 +258,13 @@ func (r *Reader) NextDropChange() (c Change, ok bool) {
 	return c, ok && c.ConcernsDrop()
 }
 
-// RecordChanges yields the changes that entries make to the records of tables.
+// RecordChanges yields the changes that entries make to the records of tables, except for the packed ones.
 func RecordChanges(entries []replog.Entry) iter.Seq[Change] {
 	return func(yield func(Change) bool) {
 		for _, entry := range entries {
 			r := ReadEntry(entry.Data)
 			for c, ok := r.NextChange(); ok; c, ok = r.NextChange() {
-				if QualifiedNameOf(c.Key) != nil && !yield(c) {
+				if c.Kind != ChangePacked && QualifiedNameOf(c.Key) != nil && !yield(c) {
 					return
 				}
 			}
@@ -271,7 +282,7 @@ func ExtractTable(data, table []byte) []byte {
 			continue
 		}
 		b.Add(c.Kind, c.Key)
-		if c.Kind == ChangePut {
+		if c.Kind.hasValue() {
 			b.data = wire.AppendBytes(b.data, c.value)
 		}
 	}

@@ -37,6 +37,10 @@ type Effects struct {
 	reads int
 	// clientChanges counts the records in Completed toward maxClientChanges.
 	clientChanges int
+	// unpacked has the packed changes that watches have read, so that all watches of a key share one copy.
+	// unpackedBytes is the sum of their sizes.
+	unpacked      map[entryID]unpackedChanges
+	unpackedBytes int
 }
 
 // Evaluator serves the requests for all partitions on one node. It is not safe for concurrent use, and must not run

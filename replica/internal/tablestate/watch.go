@@ -42,6 +42,9 @@ import (
 // this limit poll again.
 const maxClientChanges = 32 * maxPageRecords
 
+// maxUnpackedBytes is the same limit for packed changes. Unlike other values, they take memory outside the log.
+const maxUnpackedBytes = 32 * maxPageBytes
+
 // watchers indexes the parked operations by QualifiedName. The zero value is empty.
 type watchers struct {
 	byKey, byPrefix map[string]*list.List
@@ -274,7 +277,8 @@ func (e *Evaluator) startChanges(op *Operation) {
 		e.await(op, operationRetrying, op.watch.after.Index)
 		return
 	}
-	if op.Request.ForClient && e.effects.clientChanges >= maxClientChanges {
+	isBusy := e.effects.clientChanges >= maxClientChanges || e.effects.unpackedBytes >= maxUnpackedBytes
+	if op.Request.ForClient && isBusy {
 		e.fail(op, protocol.StatusOverloaded, "too many watches have changes at the same time")
 		return
 	}
@@ -320,7 +324,6 @@ func (p *partition) recentPosition() replog.Position {
 func (e *Evaluator) collectChanges(op *Operation, prefix []byte) {
 	p := op.partition
 	span := e.node.Layout().Span(p.Index()) // Entries before a split also have keys of the other child.
-	nameOffset := len(op.Request.Range.Table) + 1
 	entries, through := p.history.EntriesAfter(p.Log(), op.Request.Range.Table, op.watch.after.Index, p.Applied().Index)
 	size := 0
 	for _, entry := range entries {
@@ -331,15 +334,15 @@ func (e *Evaluator) collectChanges(op *Operation, prefix []byte) {
 			if !bytes.HasPrefix(name, prefix) || !span.Contains(c.Key) || !op.passesFilter(name) {
 				continue
 			}
-			changed := c.Record().Export(e.clocks(p.primary.clock))
-			changed.Name = string(name[nameOffset:])
-			changed.Revision = r.Revision
-			changed.Expired = c.Kind == format.ChangeExpire
-			if op.Request.Range.KeysOnly {
-				changed.Value = nil
+			if c.Kind != format.ChangePacked {
+				size += e.reportChange(op, c, r.Revision)
+				continue
 			}
-			op.Response.Records = append(op.Response.Records, changed)
-			size += len(name) + len(changed.Value)
+			unpacked := e.unpack(entryID{p.Index(), entry.Position}, c)
+			for _, superseded := range unpacked.changes {
+				e.reportChange(op, superseded, r.Revision)
+			}
+			size += unpacked.size // It counts even with KeysOnly, to bound the work for one page.
 		}
 		numberSuperseded(op.Response.Records[first:])
 		op.watch.after = entry.Position
@@ -348,6 +351,47 @@ func (e *Evaluator) collectChanges(op *Operation, prefix []byte) {
 		}
 	}
 	op.watch.after = through
+}
+
+// reportChange appends a change to the response of a watch, and returns its size.
+func (e *Evaluator) reportChange(op *Operation, c format.Change, revision uint64) (size int) {
+	name := format.QualifiedNameOf(c.Key)
+	changed := c.Record().Export(e.clocks(op.partition.primary.clock))
+	changed.Name = string(name[len(op.Request.Range.Table)+1:])
+	changed.Revision = revision
+	changed.Expired = c.Kind == format.ChangeExpire
+	if op.Request.Range.KeysOnly {
+		changed.Value = nil
+	}
+	op.Response.Records = append(op.Response.Records, changed)
+	return len(name) + len(changed.Value)
+}
+
+// entryID identifies an entry among those of all partitions.
+type entryID struct {
+	partition int
+	position  replog.Position
+}
+
+// unpackedChanges holds the results of format.Change.Unpack.
+type unpackedChanges struct {
+	changes []format.Change
+	size    int
+}
+
+// unpack returns the contents of the packed change of an entry. An entry has at most one.
+func (e *Evaluator) unpack(entry entryID, packed format.Change) unpackedChanges {
+	unpacked, ok := e.effects.unpacked[entry]
+	if ok {
+		return unpacked
+	}
+	unpacked.changes, unpacked.size, _ = packed.Unpack() // A Builder has packed it, and checksums protect the log.
+	if e.effects.unpacked == nil {
+		e.effects.unpacked = make(map[entryID]unpackedChanges)
+	}
+	e.effects.unpacked[entry] = unpacked
+	e.effects.unpackedBytes += unpacked.size
+	return unpacked
 }
 
 // numberSuperseded gives distinct revisions to the changes that one entry makes to the same key.
