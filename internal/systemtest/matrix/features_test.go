@@ -16,6 +16,7 @@ import (
 // features are the rows of the matrix.
 var features = []feature{
 	{name: "tables", dataDirs: []string{tablesDir}, hasTables: true, declare: declareTables, check: verifyTables},
+	{name: "methods", dataDirs: []string{tablesDir}, hasTables: true, declare: declareMethods, check: verifyTables},
 	{
 		name: "memory-machines", dataDirs: []string{tablesDir, machinesDir}, hasMachines: true,
 		declare: declareMemoryMachines, check: compareMachines,
@@ -131,6 +132,8 @@ type tablesApp struct {
 	locks   *lock.Table
 	// archive is nil in the smaller release, and extra is nil except in the larger one.
 	archive, extra *replica.Table[string]
+	// rooms is nil except in the feature "methods".
+	rooms *rooms
 }
 
 // tableRetainBytes is the lowest limit that the log of the tables may have.
@@ -153,6 +156,11 @@ func declareTables(p process) app {
 }
 
 func (a *tablesApp) call(ctx context.Context, key string) error {
+	if a.rooms != nil {
+		if err := a.rooms.fill(ctx, key); err != nil {
+			return err
+		}
+	}
 	return checked(a.t, a.entries.Set(ctx, key, key))
 }
 
@@ -160,6 +168,9 @@ func (a *tablesApp) has(ctx context.Context, key string) (bool, error) {
 	value, err := a.entries.Get(ctx, key)
 	if errors.Is(checked(a.t, err), replica.ErrNotFound) {
 		return false, nil
+	}
+	if value == key && a.rooms != nil {
+		return a.rooms.isFull(ctx, key)
 	}
 	return value == key, err
 }

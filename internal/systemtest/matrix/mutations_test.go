@@ -29,6 +29,11 @@ const lostWrites = `acknowledged writes are lost although a node had them`
 // mutations are the known defects. Their cells are part of the short run, so CI finds them too.
 var mutations = []mutation{
 	{
+		defect: "a method that fails has changed the value of the next one",
+		edits:  []edit{{"internal/codec/editor.go", "return copied, ok", "return original, ok"}},
+		cell:   "methods/kill-leader/3-nodes", symptom: "want each even one once",
+	},
+	{
 		defect: "a new node is ready before an old one may stop",
 		edits:  []edit{{"internal/node/ready.go", "isNewOwner && t.LacksSpareCopy(p)", "false"}},
 		cell:   "tables/rolling-update/3-nodes", symptom: "the shutdown was cut short",

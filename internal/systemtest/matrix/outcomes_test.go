@@ -110,7 +110,7 @@ func overdueShutdown(w *world) {
 // callersOf returns an entry for each way in which the feature writes, beginning with e.
 func callersOf(e entry) []entry {
 	a, hasTables := e.app.(*tablesApp)
-	if !hasTables {
+	if !hasTables || a.rooms != nil {
 		return []entry{e}
 	}
 	batches, updates := e, e
