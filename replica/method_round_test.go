@@ -166,7 +166,7 @@ func compareRoundWithSingleCalls[E any](t *rapid.T, c Codec) {
 		}
 		got, want := together.state, alone.state
 		if !bytes.Equal(got.Value, want.Value) || got.TTL != want.TTL || together.defaults["a"] != 100 {
-			t.Fatalf("%q stores %+v in a round, and %+v alone; the defaults are %v", steps, got, want, together.defaults)
+			t.Fatalf("%q stores %+v in a round, and %+v alone; defaults: %v", steps, got, want, together.defaults)
 		}
 		hasNewerField = hasNewerField && got.Exists
 		if bytes.Contains(got.Value, []byte(newerField)) != hasNewerField {
