@@ -71,6 +71,25 @@ examples=(bin/bench run -workload write -partitions 16 -duration 3s -rounds 3)
 step clients "${examples[@]}" -nodes 10 -system sync,async
 step server-side "${examples[@]}" -nodes 6 -system server-side,tableserver-http
 
+# with_rooms COMMIT prints the hash of a commit on no branch, which adds the system method and its workloads to the
+# harness of COMMIT. That serves as a baseline if the whole current harness does not compile there.
+with_rooms() (
+	export GIT_INDEX_FILE=$PWD/bin/baseline.index
+	list=bench/system/system.go
+	git read-tree "$1" &&
+		git add bench/system/method.go internal/lab/workload/{plan,rooms}.go internal/lab/cluster/features.go &&
+		blob=$(git show "$1:$list" | sed 's/MapMachine,/Method, &/' | git hash-object -w --stdin) &&
+		git update-index --cacheinfo "100644,$blob,$list" &&
+		git -c user.name=bench -c user.email=bench@example.com commit-tree -p "$1" -m rooms "$(git write-tree)"
+)
+
+# Methods, alongside a commit in which each call decoded its value twice.
+measure_methods() {
+	bin/bench -baseline "$(with_rooms af0e6243)" -rounds 5 run -system method -duration 3s \
+		-workload small-rooms,large-rooms,busy-room,refusing-room "$@"
+}
+step methods measure_methods
+
 # State machines.
 step machine-map $peers run -workload overwrite -rounds 3 -duration 6s -system statemachine,table,dragonboat
 step machine-ledger $peers run -workload deposit -rounds 3 -duration 6s -system ledger

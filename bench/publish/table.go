@@ -108,6 +108,28 @@ func ratioTo(peer string) format {
 	}
 }
 
+// ofBaseline shows the figure of the commit that the step has passed to -baseline.
+func ofBaseline(show format) format {
+	return func(run *report.Report, system, metric string) string {
+		if run.Baseline == nil {
+			return ""
+		}
+		return show(run.Baseline, system, metric)
+	}
+}
+
+// ratioToBaseline divides the median by that of the baseline.
+func ratioToBaseline(run *report.Report, system, metric string) string {
+	if run.Baseline == nil {
+		return ""
+	}
+	now, before := run.Find(system, metric), run.Baseline.Find(system, metric)
+	if now == nil || before == nil {
+		return ""
+	}
+	return number(now.Median() / before.Median())
+}
+
 // summarize returns the median, followed by the range if the samples differ.
 func summarize(series *report.Series) string {
 	if series == nil || len(series.Samples) == 0 {

@@ -83,6 +83,22 @@ var tables = map[string]table{
 		},
 		columns: []line{{title: "measured"}},
 	},
+	"methods": {
+		all: line{title: "`Method`, 64 callers", step: "methods", system: "method"},
+		rows: []line{
+			{title: "10,000 small values", metric: "small-rooms"},
+			{title: "300 keys of 13 KB", metric: "large-rooms"},
+			{title: "one key of 13 KB", metric: "busy-room"},
+			{title: "… and half of the calls fail", metric: "refusing-room"},
+		},
+		columns: []line{
+			{title: "calls/s", metric: ", 64 callers: throughput"},
+			{title: "before", metric: ", 64 callers: throughput", show: ofBaseline(medianAndRange)},
+			{title: "× before", metric: ", 64 callers: throughput", show: ratioToBaseline},
+			{title: "CPU per call, µs", metric: ", 64 callers: CPU per operation", show: median},
+			{title: "before", metric: ", 64 callers: CPU per operation", show: ofBaseline(median)},
+		},
+	},
 	"machines": {
 		all: line{title: "64 callers"},
 		rows: []line{
