@@ -220,7 +220,7 @@ func TestPage_ShowsVersions(t *testing.T) {
 	browser := newChromium(t)
 	pageURL, _ := serveDashboard(t, newTestHandler(newUpgradedNode()))
 	page := browser.open(pageURL)
-	page.await(shows("#cluster-version", "6, ready for 7") + " && " + shows("#nodes tr", "0.2.0 (6–7)"))
+	page.await(shows("#cluster-version", "7, ready for 8") + " && " + shows("#nodes tr", "0.2.0 (7–8)"))
 }
 
 // checkFits fails the test if the page or one of its elements is wider than its space.
