@@ -30,12 +30,13 @@ type Call[A, R any] func(ctx context.Context, key string, argument A, options ..
 // its own revision and its own event in WatchPrefix. Each call gets its own copy of the value, equal to what Get would
 // return for it. A call that fails or panics therefore changes nothing, even if it has already changed a map in the
 // value. A field that is not stored, such as one with the tag cbor:"-", carries nothing to the next call. The function
-// must not keep any part of the value after it returns, because the next call's copy may be made from it.
+// must not keep any part of the value after it returns, or put a reused buffer in it, because the next call's copy
+// may be made from it.
 //
 // Each successful call encodes the whole value, so its cost grows with the size. Suppose that 30 calls wait for a game
 // room of structs, slices, maps, strings and numbers. The primary decodes it once, and encodes it 30 times. It also
 // decodes each new value if it must verify that the value comes back equal. That applies to every codec but CBOR, and
-// to a value with a time.Time, an interface, its own marshaler or fields of a newer build, for example.
+// to a value with a time.Time, an interface, its own marshaler, an emptied omitempty slice or fields of a newer build.
 //
 // Declare the method before Start, with the same name and types on every node. If the declaration is
 // invalid, Start and the Call return the error. On a table of Dial only the name and the types matter,

@@ -24,7 +24,7 @@ type Editor[V any] struct {
 	// base describes the bytes of the last successful Decode, if hasBase is true.
 	base    base
 	hasBase bool
-	// last is the result of the last successful Encode or Reencode.
+	// last is the result of the last successful Encode or Reencode, or of a repeated Decode.
 	last encoded[V]
 }
 
@@ -53,7 +53,7 @@ type origin uint8
 const (
 	// originNone means that there is no value.
 	originNone origin = iota
-	// originProgram is the value that the program has passed. It may share memory with anything, such as a
+	// originProgram is usually the value that the program has passed. It may share memory with anything, such as a
 	// package-level map, so Decode only returns copies of it.
 	originProgram
 	// originDecoder is a value that was read back from the data. Nothing else refers to it, so Decode gives it away.
@@ -72,6 +72,12 @@ func (e *Editor[V]) Decode(stored []byte) (_ V, err error) {
 	if !ok {
 		if v, known, err = e.typed.decode(stored); err != nil {
 			return v, err
+		}
+		// The previous call has failed without encoding anything, and the next ones may too, as when a room is full.
+		if e.typed.copier != nil && e.isBase(stored) {
+			if copied, ok := e.typed.copyOf(v); ok {
+				e.last = encoded[V]{data: stored, known: known, value: copied, origin: originProgram}
+			}
 		}
 	}
 	if !e.isBase(stored) {
@@ -123,9 +129,12 @@ func (e *Editor[V]) recall(stored []byte) (_ V, ok bool) {
 		e.last.origin = originNone
 		return e.last.value, true
 	}
-	original := e.last.value
-	var copied V
-	ok = e.typed.copier.copy(reflect.ValueOf(&copied).Elem(), reflect.ValueOf(&original).Elem())
+	return e.typed.copyOf(e.last.value)
+}
+
+// copyOf returns the result of t.copier, which must not be nil.
+func (t *Typed[V]) copyOf(original V) (copied V, ok bool) {
+	ok = t.copier.copy(reflect.ValueOf(&copied).Elem(), reflect.ValueOf(&original).Elem())
 	return copied, ok
 }
 

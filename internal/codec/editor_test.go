@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"math"
 	"reflect"
+	"slices"
 	"testing"
 
 	"pgregory.net/rapid"
@@ -94,5 +95,27 @@ func TestEditor_RecallsOnlyTheBytesThatItIsAskedFor(t *testing.T) {
 		if want := encode(t, c, point{8, 3}); !bytes.Equal(got, want) {
 			t.Errorf("%s: the editor stores %q, want %q", c.Name(), got, want)
 		}
+	}
+}
+
+func TestEditor_CallsThatFailShareTheirDecoding(t *testing.T) {
+	typed, err := For[[]string](nil)
+	if err != nil {
+		t.Fatal(err)
+	}
+	stored, err := typed.Encode(slices.Repeat([]string{"player"}, 500))
+	if err != nil {
+		t.Fatal(err)
+	}
+	editor := typed.NewEditor()
+	allocations := testing.AllocsPerRun(50, func() {
+		players, err := editor.Decode(stored)
+		if err != nil || players[0] != "player" {
+			t.Fatalf("got %.1q, %v", players, err)
+		}
+		players[0] = "changed"
+	})
+	if allocations > 50 {
+		t.Errorf("a call makes %v allocations, as if it decoded all 500 strings", allocations)
 	}
 }

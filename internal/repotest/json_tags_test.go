@@ -30,7 +30,7 @@ func TestJSONTags_NameTheirFields(t *testing.T) {
 		switch path = filepath.ToSlash(path); {
 		case err != nil:
 			return err
-		case path == "examples" || path == "bench" || path == "internal/lab" || entry.Name() == "testdata":
+		case path == "examples", path == "bench", path == "bin", path == "internal/lab", entry.Name() == "testdata":
 			return fs.SkipDir // They define no format of the library.
 		case !strings.HasSuffix(path, ".go") || strings.HasSuffix(path, "_test.go"):
 			return nil
