@@ -34,16 +34,16 @@ func TestRoute_NextOwnerWaitsForACanceledHandler(t *testing.T) {
 		shutdown   time.Duration
 		save, wait time.Duration
 	}{
-		"request by default":     {save: never, wait: time.Second},
-		"stream by default":      {isStream: true, save: never, wait: time.Second},
-		"short period":           {options: short, save: never, wait: time.Second},
-		"request that saves":     {options: forRequests, save: 8 * time.Second, wait: 8 * time.Second},
-		"stream that saves":      {options: forStreams, isStream: true, save: 8 * time.Second, wait: 8 * time.Second},
-		"request that hangs":     {options: forRequests, save: never, wait: period},
-		"period of other kind":   {options: forRequests, isStream: true, save: never, wait: time.Second},
-		"stop by default":        {isStream: true, shutdown: time.Minute, save: never, wait: time.Second},
-		"stop with enough time":  {options: forRequests, shutdown: time.Minute, save: never, wait: period},
-		"stop with a short time": {options: forRequests, shutdown: 16 * time.Second, save: never, wait: 4 * time.Second},
+		"request by default":   {save: never, wait: time.Second},
+		"stream by default":    {isStream: true, save: never, wait: time.Second},
+		"short period":         {options: short, save: never, wait: time.Second},
+		"request that saves":   {options: forRequests, save: 8 * time.Second, wait: 8 * time.Second},
+		"stream that saves":    {options: forStreams, isStream: true, save: 8 * time.Second, wait: 8 * time.Second},
+		"request that hangs":   {options: forRequests, save: never, wait: period},
+		"period of other kind": {options: forRequests, isStream: true, save: never, wait: time.Second},
+		"stop by default":      {isStream: true, shutdown: time.Minute, save: never, wait: time.Second},
+		"stop with time":       {options: forRequests, shutdown: time.Minute, save: never, wait: period},
+		"stop in a hurry":      {options: forRequests, shutdown: 16 * time.Second, save: never, wait: 4 * time.Second},
 	}
 	for name, test := range tests {
 		t.Run(name, func(t *testing.T) {

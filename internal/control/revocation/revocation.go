@@ -18,9 +18,11 @@ import (
 	"github.com/skshohagmiah/clusterkit/internal/outcome"
 )
 
+var errCycle = errors.New("the hook for RoleRevoked has called a partition that waits for it: " +
+	"save in a RunOnPrimary job instead, when its context is canceled")
+
 // ErrRefused is the error of Refusal. It matches topology.ErrInvalid.
-var ErrRefused = outcome.Wrap(topology.ErrInvalid, errors.New("the hook for RoleRevoked has called a partition "+
-	"that waits for it: save in a RunOnPrimary job instead, when its context is canceled"))
+var ErrRefused = outcome.Wrap(topology.ErrInvalid, errCycle)
 
 // Hooks has the running hooks of one node. The zero value is empty. It is safe for concurrent use.
 type Hooks struct {
@@ -87,16 +89,15 @@ func (h *hook) blockedPartitions() map[int]bool {
 	return blocked
 }
 
-// IsOnlyCause reports whether a hook's error is a refusal that is not joined with another failure. It compares texts,
-// because the response of a route keeps nothing else.
+// IsOnlyCause reports whether a hook's error wraps a refusal and no other error. The text of the innermost error
+// counts too, because the response of a route keeps nothing else.
 func IsOnlyCause(err error) bool {
-	if err == nil || !strings.Contains(fmt.Sprint(err), ErrRefused.Error()) {
-		return false
+	innermost := err
+	for errors.Unwrap(innermost) != nil {
+		innermost = errors.Unwrap(innermost)
 	}
-	for cause := err; cause != nil; cause = errors.Unwrap(cause) {
-		if joined, ok := cause.(interface{ Unwrap() []error }); ok {
-			return !slices.ContainsFunc(joined.Unwrap(), func(part error) bool { return !IsOnlyCause(part) })
-		}
+	if joined, ok := innermost.(interface{ Unwrap() []error }); ok && len(joined.Unwrap()) > 0 {
+		return !slices.ContainsFunc(joined.Unwrap(), func(part error) bool { return !IsOnlyCause(part) })
 	}
-	return true
+	return errors.Is(err, errCycle) || strings.Contains(fmt.Sprint(innermost), errCycle.Error())
 }

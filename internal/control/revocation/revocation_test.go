@@ -8,6 +8,7 @@ import (
 	"testing"
 
 	"github.com/skshohagmiah/clusterkit/internal/control/topology"
+	"github.com/skshohagmiah/clusterkit/internal/outcome"
 )
 
 func TestRefusal_RefusesOnlyTheCallThatClosesACycle(t *testing.T) {
@@ -43,11 +44,13 @@ func TestRefusal_RefusesOnlyTheCallThatClosesACycle(t *testing.T) {
 
 func TestIsOnlyCause(t *testing.T) {
 	for err, want := range map[error]bool{
-		nil:                                 false,
-		topology.ErrInvalid:                 false,
-		ErrRefused:                          true,
-		fmt.Errorf("save: %v", ErrRefused):  true,
-		errors.Join(ErrRefused, ErrRefused): true,
+		nil:                                false,
+		topology.ErrInvalid:                false,
+		ErrRefused:                         true,
+		fmt.Errorf("save: %v", ErrRefused): true,
+		fmt.Errorf("demote: %w (%v)", io.EOF, ErrRefused):       false,
+		outcome.Wrap(topology.ErrUnknown, ErrRefused):           true,
+		errors.Join(ErrRefused, ErrRefused):                     true,
 		fmt.Errorf("hook: %w", errors.Join(ErrRefused, io.EOF)): false,
 	} {
 		if got := IsOnlyCause(err); got != want {
