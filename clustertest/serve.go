@@ -50,7 +50,10 @@ func Serve(node *clusterkit.ClusterKit, handler http.Handler) (addr string) {
 	if err != nil {
 		m.t.Fatalf("clustertest: serve on %s: %v", addr, err)
 	}
-	server := &http.Server{Handler: handler, ReadHeaderTimeout: time.Minute}
+	server := &http.Server{Handler: handler, Protocols: new(http.Protocols), ReadHeaderTimeout: time.Minute}
+	server.Protocols.SetHTTP1(true)
+	server.Protocols.SetHTTP2(true)
+	server.Protocols.SetUnencryptedHTTP2(true)
 	m.servers.Go(func() {
 		err := node.Serve(server, listener)
 		if !errors.Is(err, http.ErrServerClosed) && !errors.Is(err, net.ErrClosed) { // Kill closes the listener.

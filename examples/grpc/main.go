@@ -46,7 +46,14 @@ func main() {
 		log.Fatal(err)
 	}
 	addr := cmp.Or(os.Getenv("APP_ADDR"), "127.0.0.1:9080")
-	server := &http.Server{Addr: addr, Handler: newHandler(ck), ReadHeaderTimeout: 5 * time.Second}
+	server := &http.Server{
+		Addr: addr, Handler: newHandler(ck), ReadHeaderTimeout: 5 * time.Second,
+		MaxHeaderBytes: 16 << 10,
+		HTTP2:          &http.HTTP2Config{MaxConcurrentStreams: 1000}, // calls and streams of one connection
+		Protocols:      new(http.Protocols),
+	}
+	server.Protocols.SetHTTP1(true)
+	server.Protocols.SetUnencryptedHTTP2(true)
 
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
 	context.AfterFunc(ctx, stop) // A second signal ends the process immediately.

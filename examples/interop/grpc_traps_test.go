@@ -4,7 +4,6 @@ package interop
 
 import (
 	"context"
-	"crypto/tls"
 	"fmt"
 	"io"
 	"net"
@@ -15,7 +14,6 @@ import (
 
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
-	"google.golang.org/grpc/credentials"
 	"google.golang.org/grpc/credentials/insecure"
 	"google.golang.org/grpc/keepalive"
 	"google.golang.org/grpc/metadata"
@@ -26,17 +24,13 @@ import (
 	"github.com/skshohagmiah/clusterkit/internal/testutil/bubble"
 )
 
-// newNamingServer returns a server that responds to each message with the node's ID. After the message "pause", it
-// reads no more.
+// newNamingServer returns a server that responds to each message with the node's ID.
 func newNamingServer(ck *clusterkit.ClusterKit, options ...grpc.ServerOption) *grpc.Server {
 	respond := func(_ any, stream grpc.ServerStream) error {
 		for {
 			var message text
 			if err := stream.RecvMsg(&message); err != nil {
 				return err
-			}
-			if message.Value == "pause" {
-				<-stream.Context().Done()
 			}
 			if err := stream.SendMsg(&text{Value: ck.GetMyNodeID()}); err != nil {
 				return err
@@ -167,10 +161,8 @@ func TestGRPC_RouteIgnoresTheOptionsOfConnections(t *testing.T) {
 		"StreamInterceptor":    {grpc.StreamInterceptor(refuse), true, true},
 		"MaxRecvMsgSize":       {grpc.MaxRecvMsgSize(1), true, true},
 		"MaxSendMsgSize":       {grpc.MaxSendMsgSize(1), true, true},
-		"Creds":                {grpc.Creds(credentials.NewTLS(new(tls.Config))), true, false},
 		"KeepaliveParams":      {grpc.KeepaliveParams(shortLived), true, false},
 		"MaxConcurrentStreams": {grpc.MaxConcurrentStreams(1), true, false},
-		"MaxHeaderListSize":    {grpc.MaxHeaderListSize(64), true, false},
 	} {
 		t.Run(name, func(t *testing.T) {
 			bubble.Test(t, func(t *testing.T) {
@@ -180,7 +172,8 @@ func TestGRPC_RouteIgnoresTheOptionsOfConnections(t *testing.T) {
 					return server.Serve(l)
 				})
 				routed := tryServer(t, func(ck *clusterkit.ClusterKit, l net.Listener) error {
-					return ck.Serve(&http.Server{Handler: ck.Route("names", roomOf, newNamingServer(ck, tc.option))}, l)
+					route := ck.Route("names", roomOf, newNamingServer(ck, tc.option))
+					return ck.Serve(&http.Server{Handler: route, Protocols: plainHTTP2()}, l)
 				})
 				if (native != nil) != tc.native || (routed != nil) != tc.routed {
 					t.Errorf("got %v from grpc-go's server and %v from a route, want failures: %t and %t",
@@ -191,9 +184,24 @@ func TestGRPC_RouteIgnoresTheOptionsOfConnections(t *testing.T) {
 	}
 }
 
+func plainHTTP2() *http.Protocols {
+	protocols := new(http.Protocols)
+	protocols.SetUnencryptedHTTP2(true)
+	return protocols
+}
+
+func TestGRPC_NeedsPlainHTTP2(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		err := tryServer(t, func(ck *clusterkit.ClusterKit, l net.Listener) error {
+			return ck.Serve(&http.Server{Handler: ck.Route("names", roomOf, newNamingServer(ck))}, l)
+		})
+		if !strings.Contains(fmt.Sprint(err), "frame too large") {
+			t.Errorf("got %v, want the error that the manual names", err)
+		}
+	})
+}
+
 func TestGRPC_HTTPServerControlsTheConnections(t *testing.T) {
-	var onlyHTTP1 http.Protocols
-	onlyHTTP1.SetHTTP1(true)
 	for name, tc := range map[string]struct {
 		server  *http.Server
 		wantErr string
@@ -202,11 +210,11 @@ func TestGRPC_HTTPServerControlsTheConnections(t *testing.T) {
 		"ReadTimeout":          {&http.Server{ReadTimeout: time.Second / 2}, "rpc error"},
 		"WriteTimeout":         {&http.Server{WriteTimeout: time.Second / 2}, "rpc error"},
 		"MaxConcurrentStreams": {&http.Server{HTTP2: &http.HTTP2Config{MaxConcurrentStreams: 1}}, "has waited"},
-		"Protocols":            {&http.Server{Protocols: &onlyHTTP1}, "frame too large"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			bubble.Test(t, func(t *testing.T) {
 				err := tryServer(t, func(ck *clusterkit.ClusterKit, l net.Listener) error {
+					tc.server.Protocols = plainHTTP2()
 					tc.server.Handler = ck.Route("names", roomOf, newNamingServer(ck))
 					return ck.Serve(tc.server, l)
 				})

@@ -134,13 +134,6 @@ func (n *Node) Serve(server *http.Server, l net.Listener, grace inflight.Grace) 
 	if err := checkUnusedServer(server); err != nil {
 		return errors.Join(err, l.Close())
 	}
-	if server.Protocols == nil {
-		// A server speaks the same protocols with and without TLS. In net/http, a TLSNextProto can turn HTTP/2 off.
-		server.Protocols = new(http.Protocols)
-		server.Protocols.SetHTTP1(true)
-		server.Protocols.SetHTTP2(server.TLSNextProto == nil || server.TLSNextProto["h2"] != nil)
-		server.Protocols.SetUnencryptedHTTP2(server.Protocols.HTTP2())
-	}
 	l = connlimit.NewListener(l, "application", maxApplicationConns, n.logger)
 	l, err := n.ports.SecureApplication(server, l)
 	if err != nil {

@@ -165,7 +165,7 @@ func TestRun_EndsEachKindOfRequestInItsTime(t *testing.T) {
 					}
 					took, cause = time.Since(signaled), context.Cause(r.Context())
 				})
-				p = startProgram(c.Node(0), &http.Server{Addr: programAddr, Handler: handler},
+				p = startProgram(c.Node(0), &http.Server{Addr: programAddr, Handler: handler, Protocols: &protocols},
 					tc.option)
 				client := clientOn(c.Network(0))
 				client.Transport.(*http.Transport).Protocols = &protocols

@@ -18,6 +18,7 @@ import (
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/credentials/insecure"
+	"google.golang.org/grpc/keepalive"
 	"google.golang.org/grpc/metadata"
 	"google.golang.org/grpc/resolver"
 	"google.golang.org/grpc/resolver/manual"
@@ -77,6 +78,8 @@ func connect(addrs []string) (*grpc.ClientConn, error) {
 	return grpc.NewClient("nodes:///counters", grpc.WithResolvers(nodes),
 		// grpc-go reconnects after a backoff, so quick restarts can leave it without a connection for a moment.
 		grpc.WithDefaultCallOptions(grpc.WaitForReady(true)),
+		// Without pings, a node that hangs would keep getting its share of the calls.
+		grpc.WithKeepaliveParams(keepalive.ClientParameters{Time: 10 * time.Second, Timeout: 5 * time.Second}),
 		grpc.WithDefaultServiceConfig(`{"loadBalancingConfig": [{"round_robin": {}}]}`),
 		grpc.WithTransportCredentials(insecure.NewCredentials()))
 }
