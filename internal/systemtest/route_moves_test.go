@@ -145,7 +145,7 @@ func TestRoute_MoveEndsRequestsInFlight(t *testing.T) {
 		{"long poll", func(_ http.ResponseWriter, r *http.Request) { <-r.Context().Done() }, 502, 3 * time.Second},
 		{"hung handler", func(http.ResponseWriter, *http.Request) {
 			time.Sleep(8 * time.Second)
-		}, 502, 4 * time.Second},
+		}, 502, 6 * time.Second}, // The explicit period applies again after the cancellation.
 		{"incomplete download", func(w http.ResponseWriter, r *http.Request) {
 			w.(http.Flusher).Flush()
 			<-r.Context().Done()

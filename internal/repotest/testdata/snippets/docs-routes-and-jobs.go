@@ -24,6 +24,8 @@ var (
 	sendDueInvoices                      func(ctx context.Context, epoch uint64) error
 )
 
+var errTakenOver error
+
 var room struct {
 	Epoch     uint64
 	Points    int
