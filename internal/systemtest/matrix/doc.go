@@ -21,6 +21,7 @@
 //   - Every error of a call matches at most one outcome. If it denies an effect, the write is not stored.
 //   - The replicas end equal, and a state machine applies no command twice.
 //   - Concurrent calls of a method take effect once, and one that fails leaves no trace.
+//   - After a planned change, no owner serves before its predecessor has saved its state in memory.
 //   - A faulty build of a state machine halts its rollout, and its rollback needs no operator.
 //   - A query of all partitions finds each acknowledged key exactly once, or fails.
 //   - No Write or Read runs on a store before its hook has promoted it.
