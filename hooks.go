@@ -44,7 +44,7 @@ func (c *ClusterKit) OnPartitionChange(f func(partitionID string, copyFrom *Node
 //
 // During RoleRevoked the partition serves nothing, so save to tables in [ClusterKit.RunOnPrimary]. A call
 // with the hook's context fails immediately with ErrInvalid if its partition waits for the hook. If the
-// hook's error wraps that one and no other, Health reports it, and the move continues without a retry.
+// hook's error contains that one and wraps no other, Health reports it, and the move continues.
 //
 // A primary that is cut off gets RoleRevoked when its jobs end (see Failover.RideThrough), unless it
 // may serve without a quorum. It gets another transition when it reaches the cluster again. A node
