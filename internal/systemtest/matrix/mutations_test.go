@@ -129,7 +129,7 @@ var mutations = []mutation{
 		edits: []edit{{
 			"internal/control/ownership/release.go", "time.Since(r.jobsCanceledAt) < grace", "grace < 0",
 		}},
-		cell: "late-saves/rolling-restart/3-nodes", symptom: "has lost unsaved changes",
+		cell: "late-saves/drain/3-nodes", symptom: "has lost unsaved changes",
 	},
 	{
 		defect: "an interrupted handler completes its response",
