@@ -17,9 +17,11 @@ const windowSize = 256 << 10
 
 // newConnPair returns the dialer's end and the listener's end of a new stream.
 func newConnPair(n *Network, from, to *Host, local, remote net.Addr) (dialerEnd, listenerEnd *conn) {
-	forward := newPipe(n, from.ip, to.ip)
-	backward := newPipe(n, to.ip, from.ip)
-	forward.reverse = backward
+	mu := new(sync.Mutex)
+	forward := newPipe(n, mu, from.ip, to.ip)
+	backward := newPipe(n, mu, to.ip, from.ip)
+	forward.fromDialer = true
+	forward.reverse, backward.reverse = backward, forward
 	dialerEnd = &conn{host: from, in: backward, out: forward, local: local, remote: remote}
 	listenerEnd = &conn{host: to, in: forward, out: backward, local: remote, remote: local}
 	return dialerEnd, listenerEnd
@@ -86,11 +88,12 @@ func resetError() error { return os.NewSyscallError("read", netutil.ErrReset) }
 
 // pipe is one direction of a stream.
 type pipe struct {
-	network  *Network
-	from, to string
-	reverse  *pipe // the opposite direction; set only on the pipe from dialer to listener
+	network    *Network
+	from, to   string
+	reverse    *pipe // the opposite direction
+	fromDialer bool
 
-	mu                sync.Mutex
+	mu                *sync.Mutex // shared with reverse
 	wake              sync.Cond
 	inFlight          []chunk // sent but not yet delivered, oldest first
 	deliveryScheduled bool    // a delivery timer is set for inFlight[0]
@@ -118,9 +121,9 @@ type deadline struct {
 
 func (d *deadline) expired() bool { return !d.at.IsZero() && !time.Now().Before(d.at) }
 
-func newPipe(n *Network, from, to string) *pipe {
-	p := &pipe{network: n, from: from, to: to}
-	p.wake.L = &p.mu
+func newPipe(n *Network, mu *sync.Mutex, from, to string) *pipe {
+	p := &pipe{network: n, mu: mu, from: from, to: to}
+	p.wake.L = mu
 	return p
 }
 
@@ -170,9 +173,7 @@ func (p *pipe) write(b []byte) (int, error) {
 		switch {
 		case p.writerClosed:
 			return sent, &net.OpError{Op: "write", Net: "sim", Err: net.ErrClosed}
-		case p.readerClosed && p.reverse == nil && p.network.rejects(p.to, p.from):
-			return len(b), nil // the firewall blocks the reset, so the write appears to succeed
-		case p.readerClosed:
+		case p.reverse.endErr != nil: // the peer's close or reset has arrived
 			return sent, &net.OpError{Op: "write", Net: "sim", Err: os.NewSyscallError("write", syscall.EPIPE)}
 		case p.writeDeadline.expired():
 			return sent, &net.OpError{Op: "write", Net: "sim", Err: os.ErrDeadlineExceeded}
@@ -207,31 +208,34 @@ func (p *pipe) send(c chunk) {
 	}
 }
 
-// deliver delivers the chunks that are due. While the path is cut, it schedules a retry instead.
+// deliver runs when the oldest chunk in flight is due. While the path is cut, it schedules a retry.
 func (p *pipe) deliver() {
 	_, open := p.network.samplePath(p.from, p.to)
-	// A firewall in front of the listener drops the data and resets the dialer.
-	if p.reverse != nil && p.network.rejects(p.from, p.to) {
-		p.mu.Lock()
-		p.inFlight = nil
-		p.deliveryScheduled = false
-		p.buffered = len(p.unread)
-		p.mu.Unlock()
-		p.reverse.resetReader()
-		return
-	}
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	p.deliveryScheduled = false
-	if p.readerClosed {
-		p.inFlight = nil
-		return
-	}
-	if !open {
+	switch {
+	case p.readerClosed && p.writerClosed:
+		p.dropInFlight()
+	case p.fromDialer && p.network.rejects(p.from, p.to):
+		// A firewall in front of the listener drops the data and resets the dialer.
+		p.dropInFlight()
+		p.reverse.end(resetError())
+	case !open:
 		p.deliveryScheduled = true
 		time.AfterFunc(blockedRetryInterval, p.deliver)
-		return
+	case p.readerClosed:
+		p.dropInFlight()
+		if p.reverse.endWasLost() {
+			p.reverse.send(chunk{endErr: resetError()})
+		}
+	default:
+		p.deliverDueChunks()
 	}
+}
+
+// deliverDueChunks gives the reader the chunks that are due, and schedules the next one. The caller holds mu.
+func (p *pipe) deliverDueChunks() {
 	now := time.Now()
 	for len(p.inFlight) > 0 {
 		c := p.inFlight[0]
@@ -241,10 +245,7 @@ func (p *pipe) deliver() {
 		p.inFlight = p.inFlight[1:]
 		p.unread = append(p.unread, c.data...)
 		if c.endErr != nil {
-			p.endErr = c.endErr
-			if c.endErr != io.EOF {
-				p.unread = nil
-			}
+			p.end(c.endErr)
 		}
 	}
 	if len(p.inFlight) > 0 {
@@ -258,14 +259,34 @@ func (p *pipe) deliver() {
 	p.wake.Broadcast()
 }
 
-// resetReader discards the unread data and makes the reader get a connection reset.
-func (p *pipe) resetReader() {
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	p.endErr = resetError()
-	p.unread = nil
+// dropInFlight discards the chunks in flight, which makes room for the writer. The caller holds mu.
+func (p *pipe) dropInFlight() {
+	p.inFlight = nil
+	p.buffered = len(p.unread)
 	p.wake.Broadcast()
 }
+
+// end tells the receiving side that the stream has ended: its reads return endErr, and its writes fail. A reset also
+// discards the unread data. The caller holds mu.
+func (p *pipe) end(endErr error) {
+	p.endErr = endErr
+	if endErr != io.EOF {
+		p.dropUnread()
+	}
+	p.wake.Broadcast()
+	p.reverse.wake.Broadcast()
+}
+
+// dropUnread discards the data that has arrived, and returns its length. The caller holds mu.
+func (p *pipe) dropUnread() (bytes int) {
+	bytes = len(p.unread)
+	p.buffered -= bytes
+	p.unread = nil
+	return bytes
+}
+
+// endWasLost reports whether a firewall has dropped the writer's close. The caller holds mu.
+func (p *pipe) endWasLost() bool { return p.writerClosed && len(p.inFlight) == 0 && p.endErr == nil }
 
 // closeReader closes the reading side, and returns the number of unread bytes.
 func (p *pipe) closeReader() (unread int) {
@@ -274,7 +295,7 @@ func (p *pipe) closeReader() (unread int) {
 	p.readerClosed = true
 	p.stopTimer(&p.readDeadline)
 	p.wake.Broadcast()
-	return len(p.unread)
+	return p.dropUnread()
 }
 
 // closeWriter closes the writing side. The reader gets endErr after the data in flight.

@@ -7,6 +7,7 @@
 // Streams behave as TCP does for a process. Data arrives in order after a delay, buffers are bounded,
 // and packet loss appears as retransmission delay. The peer reads EOF after Close or Crash. It gets a
 // connection reset instead if the crashed process had unread data, or if SetLinger(0) preceded Close.
+// The end of a stream travels like data, and the peer's writes fail only once it has arrived.
 //
 // Packets behave like UDP: they can be delayed, reordered and dropped.
 //

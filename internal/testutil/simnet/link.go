@@ -27,7 +27,7 @@ func (n *Network) Streams(from, to string) (open int) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	for c := range host.conns {
-		if c.out.reverse != nil && c.out.to == to {
+		if c.out.fromDialer && c.out.to == to {
 			open++
 		}
 	}
