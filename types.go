@@ -225,7 +225,7 @@ const (
 	Healthy = topology.Healthy
 	// Degraded means that every partition accepts writes, but a node, a replica or some of the work has a fault.
 	Degraded = topology.Degraded
-	// Critical means that a partition refuses writes or has no intact replica, or that this node has no quorum.
+	// Critical means that calls fail or may get wrong data, for example because this node has no quorum.
 	Critical = topology.Critical
 )
 

@@ -19,8 +19,8 @@ var slowHook = map[topology.Role]time.Duration{
 	topology.RoleReplica: 30 * time.Second,        // No call waits for it, and it may copy from the new primary.
 }
 
-// refusalReportTime is how long Problems reports an excused refusal. The alert for hooks fires after two minutes.
-const refusalReportTime = 5 * time.Minute
+// refusalReportTime is how long Problems reports an excused refusal. Its alert fires after ten minutes.
+const refusalReportTime = 15 * time.Minute
 
 // recordFailure notes that the hooks have failed for the current assignment.
 //

@@ -126,14 +126,14 @@ func TestDispatcher_OnlyARefusedCallEndsARevocationAndIsReportedForAWhile(t *tes
 			isCutOff.Store(true)
 			cluster.register("b", 1) // This wakes the dispatcher.
 
-			advance(4 * time.Minute)
+			advance(14 * time.Minute)
 			isRefusal := cause == revocation.ErrRefused
 			if problems := d.Problems(); isDemoted.Load() != isRefusal || len(problems) != 1 {
 				t.Errorf("%v: the next hook has run: %t, and the problems are %v", cause, isDemoted.Load(), problems)
 			}
 			advance(2 * time.Minute)
 			if problems := d.Problems(); (len(problems) == 0) != isRefusal {
-				t.Errorf("%v: after six minutes, the problems are %v", cause, problems)
+				t.Errorf("%v: after 16 minutes, the problems are %v", cause, problems)
 			}
 		})
 	}

@@ -1,14 +1,20 @@
 package http
 
-import (
-	"github.com/prometheus/client_golang/prometheus"
+import "github.com/prometheus/client_golang/prometheus"
 
-	"github.com/skshohagmiah/clusterkit/internal/control/topology"
-)
-
-// collectDamage emits this node's history of damage.
-func (s scrape) collectDamage(t *topology.Topology) {
-	// The counters survive a restart. A zero before the node knows its record would look like a reset.
+// collectDamage emits the cluster's history of losses, and this node's history of damage.
+func (s scrape) collectDamage() {
+	// The counters survive a restart. Until a node has caught up, it would show old events as new ones.
+	if !s.handler.hasLease() {
+		return
+	}
+	t := s.handler.node.Topology()
+	losses := uint64(0)
+	for _, p := range t.Partitions {
+		losses += p.Losses
+	}
+	s.counter("data_losses_total", "Times that a partition resumed from a replica that may be missing "+
+		"acknowledged writes. After a split, both halves count the earlier ones.", losses)
 	self := t.Node(s.handler.node.ID())
 	if self == nil {
 		return

@@ -31,6 +31,8 @@ import (
 
 // fakeNode implements Node, with a topology that the test changes through commit.
 type fakeNode struct {
+	workloads []WorkloadStats
+
 	mu              sync.Mutex
 	topo            *topology.Topology
 	index           uint64
@@ -143,7 +145,7 @@ func (f *fakeNode) GossipAddr() string         { return "" }
 func (f *fakeNode) Ballot() *membership.Ballot { return nil }
 func (f *fakeNode) ClusterID() string          { return "" }
 
-func (f *fakeNode) WorkloadStats() []WorkloadStats { return nil }
+func (f *fakeNode) WorkloadStats() []WorkloadStats { return f.workloads }
 
 func (f *fakeNode) Consensus() fsm.RaftStatus {
 	f.mu.Lock()

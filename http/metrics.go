@@ -5,7 +5,6 @@ import (
 	"fmt"
 	"net/http"
 	"runtime"
-	"slices"
 	"strconv"
 	"strings"
 	"sync/atomic"
@@ -123,7 +122,7 @@ func (h *Handler) collect(out chan<- prometheus.Metric) {
 	s.collectOperations(t)
 	s.collectFailovers(h.node.Failovers().Totals())
 	s.collectProblems(t)
-	s.collectDamage(t)
+	s.collectDamage()
 	s.collectSpace(t)
 	h.node.CollectStores(out)
 }
@@ -206,20 +205,12 @@ func (s scrape) collectPartitions(t *topology.Topology) {
 		float64(states[topology.StateOffline]+states[topology.StateUnplaced]))
 	s.gauge("partitions_below_min_in_sync", "Partitions with too few in-sync replicas to accept writes to tables.",
 		float64(t.BelowMinInSync()))
-	s.gauge("node_partitions_served", "Partitions for which this node accepts writes: it is their primary, it holds "+
-		"a lease, and they have enough in-sync replicas.", float64(s.handler.countServed(t)))
 	for _, n := range t.Nodes {
 		if n.State == topology.NodeActive && n.Suspension.InForce() {
 			s.send(prometheus.GaugeValue, "node_suspended", "1 for each active node that primary roles avoid.", 1,
 				[]string{"node", "reason"}, []string{n.ID, string(n.Suspension.Reason)})
 		}
 	}
-	losses := uint64(0)
-	for _, p := range t.Partitions {
-		losses += p.Losses
-	}
-	s.counter("data_losses_total", "Times that a partition resumed from a replica that may be missing "+
-		"acknowledged writes.", losses)
 	loads := balanceOf(t)
 	localLoad := loads.nodes[s.handler.node.ID()]
 	gauges(s, "node_partitions", "Partitions of this node by role.", "role",
@@ -234,7 +225,7 @@ func (s scrape) collectPartitions(t *topology.Topology) {
 		map[string]float64{"primaries": loads.primaries.Imbalance, "replicas": loads.replicas.Imbalance})
 }
 
-// collectProblems emits the problems of ClusterKit.Health.
+// collectProblems emits the problems of ClusterKit.Health, and those of placement.
 func (s scrape) collectProblems(t *topology.Topology) {
 	type labels struct {
 		kind     public.ProblemKind
@@ -243,7 +234,9 @@ func (s scrape) collectProblems(t *topology.Topology) {
 	}
 	// A healthy cluster has the metric too.
 	counts := map[labels]int{{kind: public.ProblemNoQuorum, severity: public.SeverityCritical}: 0}
-	for _, p := range health.Of(t, s.handler.node.Observations()).Problems {
+	seen := s.handler.node.Observations()
+	seen.Conflicts = s.handler.node.Conflicts()
+	for _, p := range health.Of(t, seen).Problems {
 		counts[labels{p.Kind, p.Subject.Name, p.Severity}] += max(1, len(p.Subject.Partitions))
 	}
 	for l, count := range counts {
@@ -251,16 +244,6 @@ func (s scrape) collectProblems(t *topology.Topology) {
 			"once for each. The name is that of a route, job or state machine.",
 			float64(count), []string{"kind", "name", "severity"}, []string{string(l.kind), l.name, string(l.severity)})
 	}
-}
-
-// countServed returns the number of partitions for which this node accepts writes.
-func (h *Handler) countServed(t *topology.Topology) int {
-	if !h.hasLease() {
-		return 0
-	}
-	self := h.node.ID()
-	own := slices.DeleteFunc(slices.Clone(t.Partitions), func(p *topology.Partition) bool { return p.Primary != self })
-	return len(own) - t.WriteRefusal(own...).Count()
 }
 
 // collectOperations emits the state that operators and the rebalance planner control.
@@ -280,8 +263,6 @@ func (s scrape) collectOperations(t *topology.Topology) {
 	gauges(s, "node_intents", "Nodes by operator intent, plus restarting nodes.", "intent", intents)
 	rebalance := s.handler.describeRebalance(t)
 	s.gauge("replicas_in_error", "Replicas whose data copy was abandoned.", float64(len(rebalance.InError)))
-	s.gauge("placement_conflicts", "Placement rules that the current nodes cannot satisfy; "+
-		"GET /rebalance lists them.", float64(len(rebalance.Conflicts)))
 	paused := map[topology.PauseReason]int{topology.PauseOperator: 0, topology.PauseMassFailure: 0}
 	if t.Pause != nil {
 		paused[t.Pause.Reason] = 1

@@ -77,6 +77,7 @@ func TestMetrics_CoverMonitoringRules(t *testing.T) {
 	t.Parallel()
 	f := newNodeWithHotKey("key")
 	f.certs = map[string]time.Duration{"node.pem": time.Hour}
+	f.workloads = []WorkloadStats{{Requests: map[string]uint64{"local": 1}}}
 	f.commit(fsm.ReportImpairment{Node: "node-2", Incarnation: 1, Impairment: topology.ImpairmentDiskFull})
 	h := newTestHandler(f)
 	get(h, "/cluster")
@@ -124,6 +125,21 @@ func TestStatus_UnknownWithoutQuorum(t *testing.T) {
 		for _, want := range wants {
 			if body := get(h, path).Body.String(); !strings.Contains(body, want) {
 				t.Errorf("%s: missing %s in\n%s", path, want, body)
+			}
+		}
+	}
+}
+
+// A restarted node replays its log. If its counters rose meanwhile, an old loss would page someone again.
+func TestMetrics_OmitHistoryWithoutQuorum(t *testing.T) {
+	t.Parallel()
+	for _, hasQuorum := range []bool{true, false} {
+		f := newFakeNode()
+		f.lease = func() Lease { return Lease{Valid: hasQuorum} }
+		body := get(newTestHandler(f), "/metrics").Body.String()
+		for _, name := range []string{"clusterkit_data_losses_total", "clusterkit_damage_found_total"} {
+			if got := strings.Contains(body, name); got != hasQuorum {
+				t.Errorf("with quorum %t, %s is exported: %t", hasQuorum, name, got)
 			}
 		}
 	}

@@ -8,7 +8,7 @@ set -euo pipefail
 cd "$(dirname "$0")/.."
 
 quick="vet components features"
-ci="lint system models race crashes redis"
+ci="lint system models race crashes redis alerts"
 long="full matrix matrix-short-lease sequences mutations histories engine-histories race-system race-tables race-rest
 	portable peers gin sqlite cross release-check faults upgrade soak monitoring attack page"
 
@@ -64,6 +64,13 @@ in_modules() {
 
 build_node() { go build -C examples -o ../bin/tableserver ./tableserver; }
 
+need_prometheus() {
+	if ! command -v promtool >/dev/null || ! command -v prometheus >/dev/null; then
+		echo "prometheus or promtool is missing: install the package prometheus" >&2
+		return 1
+	fi
+}
+
 # The quick tier
 
 step_vet() { ## gofmt and go vet
@@ -110,6 +117,13 @@ step_crashes() { ## four faults on real processes; skipped where network namespa
 
 step_redis() { ## examples/redis on real processes; needs redis-server
 	in_modules examples run_tests -count=1 -tags redis ./redis
+}
+
+step_alerts() { ## the alert rules on written series, and on those of a few cells of the matrix; needs Prometheus
+	need_prometheus
+	promtool check config deploy/monitoring/prometheus.yml
+	promtool test rules deploy/monitoring/*_test.yml
+	run_tests -short -run '^TestAlerts' $matrix -args -promtool promtool
 }
 
 # The long tier. Some steps measure time, CPU or memory, and need an idle machine.
@@ -206,21 +220,11 @@ step_soak() { ## 3 GB under load for 15 minutes, with rolling restarts and a joi
 	make -s bench ARGS=soak-data
 }
 
-step_monitoring() { ## the alert rules, with promtool and a real Prometheus
-	local bin=$PWD/bin
-	PATH=$PATH:$bin/prometheus/usr/bin
-	if ! command -v promtool >/dev/null; then
-		mkdir -p bin/prometheus
-		(cd bin/prometheus && apt-get download prometheus && dpkg-deb --fsys-tarfile prometheus_*.deb | tar -x ./usr/bin) || {
-			echo "skipped: Prometheus is not installed, and could not be downloaded"
-			return
-		}
-	fi
+step_monitoring() { ## the alert rules under every feature and event, and in a real Prometheus
+	need_prometheus
+	run_tests -count=1 -run '^TestAlerts' $matrix -args -promtool promtool
 	build_node
-	cd deploy/monitoring
-	promtool check config prometheus.yml
-	promtool test rules ./*_test.yml
-	go test -count=1 -timeout 5m . -args -node "$bin/tableserver" -prometheus "$(command -v prometheus)"
+	go test -count=1 -timeout 10m ./deploy/monitoring -args -node "$PWD/bin/tableserver" -prometheus prometheus
 }
 
 step_attack() { ## the threats of docs/security.md, on real processes; needs root

@@ -40,7 +40,7 @@ const (
 	SeverityWarning Severity = "warning"
 	// SeverityDegraded is a fault of a node, a replica or some of the work, while the partitions accept writes.
 	SeverityDegraded Severity = "degraded"
-	// SeverityCritical means that partitions refuse writes or reads.
+	// SeverityCritical means that calls fail, or may get wrong data. The alert rules page someone for it.
 	SeverityCritical Severity = "critical"
 )
 
@@ -95,6 +95,11 @@ const (
 	ProblemTooFewInSync ProblemKind = "too_few_in_sync"
 	// ProblemNoIntactReplica means that every in-sync replica is damaged, so some keys may be unreadable.
 	ProblemNoIntactReplica ProblemKind = "no_intact_replica"
+	// ProblemMismatch means that replicas differ without a majority.
+	ProblemMismatch ProblemKind = "mismatch"
+	// ProblemDisconnected means that a node has failed to connect to an active node for a second, or has missed its
+	// heartbeats for three, so all calls to that node fail.
+	ProblemDisconnected ProblemKind = "disconnected"
 )
 
 // The problems of nodes and their data, with SeverityDegraded.
@@ -104,11 +109,8 @@ const (
 	// ProblemSuspended means that an active node cannot serve, so primary roles and the Raft leadership prefer other
 	// nodes. The message has the reason, such as an [Impairment], "lagging", "slow link", "flapping" or "job failing".
 	// It is only a warning while the node seems to work again, until its trial has ended. It is critical while a node
-	// whose store is down leads a partition.
+	// leads a partition although its store is down, or its disk is full or stuck.
 	ProblemSuspended ProblemKind = "suspended"
-	// ProblemDisconnected means that a node has failed to connect to an active node for a second, or has missed its
-	// heartbeats for three, so all calls to that node fail.
-	ProblemDisconnected ProblemKind = "disconnected"
 	// ProblemRecovering follows a loss of quorum, until every primary has confirmed that it serves. A node also
 	// reports it while the topology lists a process that has been replaced. For up to 3 s after its own restart, it
 	// assumes that of each active node that it has not found.
@@ -119,8 +121,6 @@ const (
 	ProblemCopyFailed ProblemKind = "copy_failed"
 	// ProblemFallingBehind means that the copies to a node are slower than the writes.
 	ProblemFallingBehind ProblemKind = "falling_behind"
-	// ProblemMismatch means that replicas differ without a majority.
-	ProblemMismatch ProblemKind = "mismatch"
 	// ProblemDamaged means that a node has damaged replicas.
 	ProblemDamaged ProblemKind = "damaged"
 	// ProblemRebuilding means that a node refills a table store that it could not open.
@@ -142,6 +142,7 @@ const (
 	ProblemJobFailing ProblemKind = "job_failing"
 	// ProblemHookFailing means that an OnTransition hook keeps returning errors or panicking, or has outlasted
 	// Failover.RoleChangeTimeout, or has called its own revoked partition. Subject.Name is the role.
+	// This and ProblemHookSlow are critical while a primary cannot serve because of the hook.
 	ProblemHookFailing ProblemKind = "hook_failing"
 	// ProblemHookSlow means that a primary has waited 3.5 s for its hooks, and so cannot serve, or a follower 30 s.
 	ProblemHookSlow ProblemKind = "hook_slow"
@@ -149,6 +150,7 @@ const (
 	// exit, and may still be running it. The wait ends by itself; see Failover.RideThrough.
 	ProblemJobWaiting ProblemKind = "job_waiting"
 	// ProblemForwardsFailing means that the requests of a route that a node forwards to an active node keep failing.
+	// It is critical.
 	ProblemForwardsFailing ProblemKind = "forwards_failing"
 	// ProblemReplicationFailing means that writes to the program's own store keep failing, because a follower misses
 	// them that Settings.MinInSyncReplicas needs. Subject.Node is the primary. It is critical.
@@ -165,7 +167,7 @@ const (
 	// so they cannot join the in-sync set.
 	ProblemMachineCopyFailing ProblemKind = "machine_copy_failing"
 	// ProblemMachineDiffers means that replicas of a state machine have other results or checksums than they should.
-	// One that is known to be wrong also counts as stopped. Otherwise they keep serving until a repair.
+	// One that is known to be wrong also counts as stopped. Otherwise they keep serving, which is critical.
 	ProblemMachineDiffers ProblemKind = "machine_differs"
 	// ProblemMachineUndeclared is ProblemUndeclared for a state machine.
 	ProblemMachineUndeclared ProblemKind = "machine_undeclared"

@@ -26,8 +26,8 @@ jobs:
           go-version-file: go.mod
           cache-dependency-path: "**/go.sum"
       - run: make test
-      - run: sudo apt-get update && sudo apt-get install -y redis-server
-      - run: scripts/test.sh system models race redis
+      - run: sudo apt-get update && sudo apt-get install -y redis-server prometheus
+      - run: scripts/test.sh system models race redis alerts
       - run: TIMING=false scripts/test.sh peers gin sqlite upgrade cross release-check
 
   # Windows has no make, so this job calls go test itself.

@@ -1,102 +1,238 @@
 # promtool test rules alerts_test.yml
+#
+# Each check lists all alerts that fire, so one without exp_samples expects none. These series are written by hand, for
+# what the lifecycle matrix cannot produce. Its TestAlerts runs the rules on the series of real nodes.
 rule_files: [alerts.yml]
 evaluation_interval: 15s
 tests:
-  - name: one of three nodes dies, and its partitions fail over
-    interval: 15s
+  - name: one of two clusters dies, and returns
+    interval: 1m
     input_series:
-      - {series: 'clusterkit_node_partitions_served{job="kv", instance="a"}', values: '6x3 8x40'}
-      - {series: 'clusterkit_node_partitions_served{job="kv", instance="b"}', values: '5x3 8x40'}
-      - {series: 'clusterkit_node_partitions_served{job="kv", instance="c"}', values: '5x3 stale'}
-      - {series: 'clusterkit_partitions{job="kv", instance="a", state="healthy"}', values: '16x3 0x40'}
-      - {series: 'clusterkit_partitions{job="kv", instance="a", state="degraded"}', values: '0x3 16x40'}
-      - {series: 'clusterkit_members{job="kv", instance="a", state="down"}', values: '0x3 1x40'}
+      - {series: 'clusterkit_build_info{job="other", instance="a"}', values: '1x200'}
+      - {series: 'clusterkit_build_info{job="kv", instance="a"}', values: '1x4 stale _x4 1x9'}
+      - {series: 'up{job="kv", instance="a"}', values: '1x4 0x4 1x9'}
     promql_expr_test:
-      - expr: job:clusterkit_partitions_served:ratio
-        eval_time: 5m
-        exp_samples: [{labels: 'job:clusterkit_partitions_served:ratio{job="kv"}', value: 1}]
-    alert_rule_test:
-      - {eval_time: 9m, alertname: ClusterKitPartitionsNotServed}
-      - {eval_time: 5m, alertname: ClusterKitNodeDown}
-      - eval_time: 7m
-        alertname: ClusterKitNodeDown
-        exp_alerts:
-          - exp_labels: {severity: warning, job: kv}
-            exp_annotations:
-              summary: "kv: 1 nodes are down"
-              description: "Restart or remove the nodes. clusterkit status lists them."
-              runbook_url: https://github.com/skshohagmiah/clusterkit/blob/main/docs/recovery.md#a-lost-node
-  - name: the quorum is lost, and the remaining node has no lease
-    interval: 15s
+      - {eval_time: 5m45s, expr: &firing 'count by (alertname) (ALERTS{alertstate="firing"})'}
+      - {eval_time: 6m, expr: *firing, exp_samples: [{labels: '{alertname="ClusterKitDown"}', value: 1}]}
+      - {eval_time: 10m, expr: *firing}
+
+  - name: no scrape has ever succeeded
+    interval: 1m
     input_series:
-      - {series: 'clusterkit_node_partitions_served{job="kv", instance="a"}', values: '6x3 0x36'}
-      - {series: 'clusterkit_partitions{job="kv", instance="a", state="healthy"}', values: '6x40'}
-    alert_rule_test:
-      - {eval_time: 45s, alertname: ClusterKitPartitionsNotServed}
-      - eval_time: 2m
-        alertname: ClusterKitPartitionsNotServed
-        exp_alerts:
-          - exp_labels: {severity: critical, job: kv}
-            exp_annotations:
-              summary: "kv: 0% of partitions accept writes"
-              description: "The other partitions are waiting for a quorum or for in-sync replicas. GET /ready and clusterkit status list the missing nodes. Start them."
-              runbook_url: https://github.com/skshohagmiah/clusterkit/blob/main/docs/recovery.md
-  - name: a client connects to the cluster port without a certificate
-    interval: 15s
+      - {series: 'up{job="kv", instance="a"}', values: '0x9'}
+    promql_expr_test:
+      - {eval_time: 1m, expr: *firing, exp_samples: [{labels: '{alertname="ClusterKitDown"}', value: 1}]}
+
+  - name: the scrapes fail, and Prometheus keeps the last healthy values
+    interval: 1m
     input_series:
-      - {series: 'clusterkit_connections_refused_total{job="kv", instance="a", port="RaftAddr", reason="refused"}', values: '0+30x80'}
-      - {series: 'clusterkit_connections_refused_total{job="kv", instance="a", port="HTTPAddr", reason="full"}', values: '0+1x80'}
-    alert_rule_test:
-      - {eval_time: 9m, alertname: ClusterKitConnectionsRefused}
-      - eval_time: 15m
-        alertname: ClusterKitConnectionsRefused
-        exp_alerts:
-          - exp_labels: {severity: warning, instance: a, port: RaftAddr, reason: refused}
-            exp_annotations:
-              summary: "a: 2 connections per second are refused at RaftAddr (refused)"
-              description: "Handshakes fail (refused), or unauthenticated connections exceed the connection limit (full) or the open-file limit (files). The node's log names the address. Look for a wrong certificate, a port scanner, or a client with too many connections."
-  - name: no node can be scraped
-    interval: 15s
-    alert_rule_test:
-      - eval_time: 3m
-        alertname: ClusterKitNotScraped
-        exp_alerts:
-          - exp_labels: {severity: critical}
-            exp_annotations:
-              summary: "Prometheus cannot scrape any ClusterKit node"
-              description: "All nodes are down, or Prometheus cannot reach their HTTPAddr. Check the processes, and then the network."
-  - name: a value crashes its Reconcile function
-    interval: 15s
+      - {series: 'clusterkit_build_info{job="kv", instance="a"}', values: '1x4'}
+      - {series: 'up{job="kv", instance="a"}', values: '1x4 0x9'}
+    promql_expr_test:
+      - {eval_time: 6m, expr: *firing, exp_samples: [{labels: '{alertname="ClusterKitDown"}', value: 1}]}
+
+  - name: the only node that returns has no quorum
+    interval: 1m
     input_series:
-      - {series: 'clusterkit_replica_parked_keys{job="kv", instance="a", table="jobs"}', values: '0x3 1x40'}
-    alert_rule_test:
-      - {eval_time: 1m, alertname: ClusterKitKeysParked}
-      - eval_time: 3m
-        alertname: ClusterKitKeysParked
-        exp_alerts:
-          - exp_labels: {severity: critical, job: kv, instance: a, table: jobs}
-            exp_annotations:
-              summary: "a: 1 keys of table jobs are parked"
-              description: "Their Reconcile function crashes the process. The node's log names the keys. Write or delete a key to unpark it. Fix the function or the value first."
-  - name: a disk is full, and partitions have too few in-sync replicas
-    interval: 15s
+      - {series: 'clusterkit_build_info{job="kv", instance="a"}', values: '1x200'}
+      - {series: 'clusterkit_problems{job="kv", instance="a", kind="no_quorum", severity="critical"}', values: '1x9'}
+      - {series: 'clusterkit_ready{job="kv", instance="a", check="member"}', values: '0x9'}
+    promql_expr_test:
+      - {eval_time: 1m, expr: *firing, exp_samples: [{labels: '{alertname="ClusterKitDown"}', value: 1}]}
+
+  - name: a lost quorum pages once
+    interval: 1m
     input_series:
-      - {series: 'clusterkit_node_suspended{job="kv", instance="a", node="n2", reason="disk full"}', values: '1x20'}
-      - {series: 'clusterkit_partitions_below_min_in_sync{job="kv", instance="a"}', values: '4x20'}
+      - {series: 'clusterkit_build_info{job="kv", instance="a"}', values: '1x200'}
+      - series: 'clusterkit_problems{job="kv", instance="a", kind="no_quorum", severity="critical"}'
+        values: '0x4 1x4 0x9'
+    promql_expr_test:
+      - {eval_time: 9m, expr: *firing, exp_samples: [{labels: '{alertname="ClusterKitDown"}', value: 1}]}
+      - {eval_time: 10m, expr: *firing}
+
+  - name: the cluster crashes again and again
+    interval: 30s
+    input_series:
+      - series: 'clusterkit_build_info{job="kv", instance="a"}'
+        values: '1 stale 1 stale 1 stale 1 stale 1 stale 1 stale 1x40'
+    promql_expr_test:
+      - {eval_time: 3m, expr: *firing}
+      - {eval_time: 5m, expr: *firing, exp_samples: [{labels: '{alertname="ClusterKitDown"}', value: 1}]}
+      - {eval_time: 15m, expr: *firing}
+
+  - name: one node is not scraped, and its last values are alarming
+    interval: 1m
+    input_series:
+      - {series: 'clusterkit_build_info{job="kv", instance="a"}', values: '1x200'}
+      - {series: 'clusterkit_build_info{job="kv", instance="b"}', values: '1'}
+      - {series: 'clusterkit_problems{job="kv", instance="b", kind="no_quorum", severity="critical"}', values: '1'}
+      - {series: 'up{job="kv", instance="b"}', values: '1 0x20'}
+    promql_expr_test:
+      - {eval_time: 3m, expr: *firing}
+      - {eval_time: 11m, expr: *firing, exp_samples: [{labels: '{alertname="ClusterKitNodeMissing"}', value: 1}]}
+
+  - name: a node takes long to start
+    interval: 1m
+    input_series:
+      - {series: 'clusterkit_build_info{job="kv", instance="a"}', values: '1x200'}
+      - {series: 'clusterkit_build_info{job="kv", instance="b"}', values: '1x200'}
+      - {series: 'clusterkit_problems{job="kv", instance="b", kind="no_quorum", severity="critical"}', values: '1x20'}
+      - {series: 'clusterkit_ready{job="kv", instance="b", check="member"}', values: '0x20'}
+    promql_expr_test:
+      - {eval_time: 9m, expr: *firing}
+      - {eval_time: 10m, expr: *firing, exp_samples: [{labels: '{alertname="ClusterKitNodeMissing"}', value: 1}]}
+
+  - name: a scrape each minute happens to see a failover
+    interval: 1m
+    input_series:
+      - {series: 'clusterkit_build_info{job="kv", instance="a"}', values: '1x200'}
+      - series: 'clusterkit_problems{job="kv", instance="a", kind="offline", severity="critical"}'
+        values: '_ 1 stale'
+    promql_expr_test:
+      - {eval_time: 1m45s, expr: *firing}
+      - {eval_time: 2m, expr: *firing}
+
+  - name: two critical problems alternate
+    interval: 30s
+    input_series:
+      - {series: 'clusterkit_build_info{job="kv", instance="a"}', values: '1x200'}
+      - series: 'clusterkit_problems{job="kv", instance="a", kind="hook_slow", severity="critical"}'
+        values: '1 stale 1 stale 1 stale 1 stale 1 stale'
+      - series: 'clusterkit_problems{job="kv", instance="a", kind="hook_failing", severity="critical"}'
+        values: '_ 1 stale 1 stale 1 stale 1 stale 1 stale'
+    promql_expr_test:
+      - {eval_time: 45s, expr: *firing}
+      - {eval_time: 1m, expr: *firing, exp_samples: [{labels: '{alertname="ClusterKitCritical"}', value: 2}]}
+      - {eval_time: 4m, expr: *firing, exp_samples: [{labels: '{alertname="ClusterKitCritical"}', value: 2}]}
+      - {eval_time: 6m15s, expr: *firing}
+
+  - name: two nodes report the same failing job
+    interval: 1m
+    input_series:
+      - {series: 'clusterkit_build_info{job="kv", instance="a"}', values: '1x200'}
+      - series: 'clusterkit_problems{job="kv", instance="a", kind="job_failing", severity="degraded", name="import"}'
+        values: '1x20'
+      - series: 'clusterkit_problems{job="kv", instance="b", kind="job_failing", severity="degraded", name="import"}'
+        values: '1x20'
+    promql_expr_test:
+      - {eval_time: 9m, expr: *firing}
     alert_rule_test:
-      - eval_time: 2m
-        alertname: ClusterKitNodeSuspended
+      - eval_time: 10m
+        alertname: ClusterKitDegraded
         exp_alerts:
-          - exp_labels: {severity: warning, job: kv, node: n2, reason: disk full}
+          - exp_labels: {severity: warning, job: kv, kind: job_failing, name: import}
             exp_annotations:
-              summary: "kv: n2 is suspended (disk full)"
-              description: "Primary roles prefer other nodes. clusterkit status says what to do."
-              runbook_url: https://github.com/skshohagmiah/clusterkit/blob/main/docs/failover.md#a-node-that-runs-but-cannot-serve
-      - eval_time: 2m
-        alertname: ClusterKitTooFewInSync
-        exp_alerts:
-          - exp_labels: {severity: critical, job: kv}
-            exp_annotations:
-              summary: "kv: 4 partitions reject writes to tables"
-              description: "They have too few in-sync replicas. Bring the nodes back, or lower min-in-sync-replicas with clusterkit settings."
-              runbook_url: https://github.com/skshohagmiah/clusterkit/blob/main/docs/recovery.md#partitions-refuse-writes
+              summary: kv has the problem job_failing in import
+              description: clusterkit status names the nodes and the partitions, and says what to do.
+              runbook_url: https://github.com/skshohagmiah/clusterkit/blob/main/docs/alerts.md#job_failing
+
+  - name: a pause is forgotten
+    interval: 1m
+    input_series:
+      - {series: 'clusterkit_build_info{job="kv", instance="a"}', values: '1x200'}
+      - {series: 'clusterkit_problems{job="kv", instance="a", kind="paused", severity="warning"}', values: '1x40'}
+    promql_expr_test:
+      - {eval_time: 29m, expr: *firing}
+      - {eval_time: 30m, expr: *firing, exp_samples: [{labels: '{alertname="ClusterKitAdvice"}', value: 1}]}
+
+  - name: a loss shows only at new addresses
+    interval: 1m
+    input_series:
+      - {series: 'clusterkit_build_info{job="kv", instance="a"}', values: '1x200'}
+      - {series: 'clusterkit_data_losses_total{job="kv", instance="a"}', values: '0x4 stale'}
+      - {series: 'clusterkit_partitions{job="kv", instance="a", state="healthy"}', values: '16x4 stale'}
+      - {series: 'clusterkit_data_losses_total{job="kv", instance="b"}', values: '_x6 16x80'}
+      - {series: 'clusterkit_partitions{job="kv", instance="b", state="healthy"}', values: '_x6 16x80'}
+    promql_expr_test:
+      - {eval_time: 5m, expr: *firing}
+      - {eval_time: 6m, expr: *firing, exp_samples: [{labels: '{alertname="ClusterKitDataLost"}', value: 1}]}
+      - {eval_time: 70m, expr: *firing}
+
+  - name: a loss ends an outage of two hours
+    interval: 1m
+    input_series:
+      - {series: 'clusterkit_build_info{job="kv", instance="a"}', values: '1x200'}
+      - {series: 'clusterkit_data_losses_total{job="kv", instance="a"}', values: '3x4 stale _x120 4x70'}
+      - {series: 'clusterkit_partitions{job="kv", instance="a", state="healthy"}', values: '16x200'}
+    promql_expr_test:
+      - {eval_time: 126m, expr: *firing, exp_samples: [{labels: '{alertname="ClusterKitDataLost"}', value: 1}]}
+      - {eval_time: 190m, expr: *firing}
+
+  - name: an old loss is followed by a split and a new node
+    interval: 1m
+    input_series:
+      - {series: 'clusterkit_build_info{job="kv", instance="a"}', values: '1x200'}
+      - {series: 'clusterkit_data_losses_total{job="kv", instance="a"}', values: '3x4 6x9'}
+      - {series: 'clusterkit_partitions{job="kv", instance="a", state="healthy"}', values: '12x4 24x9'}
+      - {series: 'clusterkit_data_losses_total{job="kv", instance="b"}', values: '_x8 6x5'}
+      - {series: 'clusterkit_partitions{job="kv", instance="b", state="healthy"}', values: '_x8 24x5'}
+    promql_expr_test:
+      - {eval_time: 1m, expr: *firing}
+      - {eval_time: 10m, expr: *firing}
+
+  - name: calls fail always in one table, once in another, and rarely in a third
+    interval: 1m
+    input_series:
+      - {series: 'clusterkit_build_info{job="kv", instance="a"}', values: '1x200'}
+      - {series: 'clusterkit_table_failed_calls_total{job="kv", instance="a", table="always"}', values: '0+5x20'}
+      - {series: 'clusterkit_table_failed_calls_total{job="kv", instance="a", table="once"}', values: '0x4 50x15'}
+      - {series: 'clusterkit_table_failed_calls_total{job="kv", instance="a", table="rarely"}', values: '0+5x20'}
+      - {series: 'clusterkit_table_requests_total{job="kv", instance="a", table="rarely"}', values: '0+5000x20'}
+    promql_expr_test:
+      - {eval_time: 4m, expr: *firing}
+      - {eval_time: 10m, expr: *firing, exp_samples: [{labels: '{alertname="ClusterKitCallsFail"}', value: 1}]}
+
+  - name: one table is overloaded, and another gets invalid requests
+    interval: 1m
+    input_series:
+      - {series: 'clusterkit_build_info{job="kv", instance="a"}', values: '1x200'}
+      - {series: 'clusterkit_table_requests_total{job="kv", instance="a", table="users"}', values: '0+600x20'}
+      - series: 'clusterkit_table_errors_total{job="kv", instance="a", table="users", reason="overloaded"}'
+        values: '0+60x20'
+      - {series: 'clusterkit_table_requests_total{job="kv", instance="a", table="carts"}', values: '0+600x20'}
+      - series: 'clusterkit_table_errors_total{job="kv", instance="a", table="carts", reason="invalid"}'
+        values: '0+60x20'
+    promql_expr_test:
+      - {eval_time: 10m, expr: *firing, exp_samples: [{labels: '{alertname="ClusterKitCallsFail"}', value: 1}]}
+
+  - name: one route is unavailable, and another gets invalid requests
+    interval: 1m
+    input_series:
+      - {series: 'clusterkit_build_info{job="kv", instance="a"}', values: '1x200'}
+      - series: 'clusterkit_route_requests_total{job="kv", instance="a", route="chat", outcome="unavailable"}'
+        values: '0+60x20'
+      - series: 'clusterkit_route_requests_total{job="kv", instance="a", route="cart", outcome="invalid"}'
+        values: '0+60x20'
+    promql_expr_test:
+      - {eval_time: 10m, expr: *firing, exp_samples: [{labels: '{alertname="ClusterKitCallsFail"}', value: 1}]}
+
+  - name: one disk fills up quickly, another slowly, and a third is replaced
+    interval: 1m
+    input_series:
+      - {series: 'clusterkit_build_info{job="kv", instance="a"}', values: '1x200'}
+      - {series: 'clusterkit_replica_disk_free_bytes{job="kv", instance="a"}', values: '200000-1000x90'}
+      - {series: 'clusterkit_replica_disk_free_bytes{job="kv", instance="b"}', values: '200000-10x90'}
+      - {series: 'clusterkit_replica_disk_free_bytes{job="kv", instance="c"}', values: '200000-9000x9 stale'}
+    promql_expr_test:
+      - {eval_time: 20m, expr: *firing}
+      - {eval_time: 40m, expr: *firing, exp_samples: [{labels: '{alertname="ClusterKitStorageFillsUp"}', value: 1}]}
+
+  - name: a node finds damage as it starts at a new address
+    interval: 1m
+    input_series:
+      - {series: 'clusterkit_build_info{job="kv", instance="a"}', values: '1x200'}
+      - {series: 'clusterkit_damage_found_total{job="kv", instance="a", node="n2"}', values: '2x4 stale'}
+      - {series: 'clusterkit_damage_found_total{job="kv", instance="b", node="n2"}', values: '_x6 3x70'}
+    promql_expr_test:
+      - {eval_time: 4m, expr: *firing}
+      - {eval_time: 6m, expr: *firing, exp_samples: [{labels: '{alertname="ClusterKitDamageFound"}', value: 1}]}
+      - {eval_time: 70m, expr: *firing}
+
+  - name: a key is parked
+    interval: 1m
+    input_series:
+      - {series: 'clusterkit_build_info{job="kv", instance="a"}', values: '1x200'}
+      - {series: 'clusterkit_replica_parked_keys{job="kv", instance="a", table="orders"}', values: '0x4 1x9'}
+    promql_expr_test:
+      - {eval_time: 4m, expr: *firing}
+      - {eval_time: 6m, expr: *firing, exp_samples: [{labels: '{alertname="ClusterKitKeysParked"}', value: 1}]}

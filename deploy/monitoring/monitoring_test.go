@@ -13,8 +13,8 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
-	"slices"
 	"strings"
+	"syscall"
 	"testing"
 	"time"
 
@@ -28,55 +28,74 @@ var (
 
 // promServer is a Prometheus process that scrapes a cluster.
 type promServer struct {
-	t   *testing.T
-	ctx context.Context
-	url string
+	t          *testing.T
+	ctx        context.Context
+	url        string
+	process    *os.Process
+	configFile string
 }
 
-// TestAlerts_FireAndResolve checks that a healthy cluster raises no alert, that alerts appear when a
-// node dies and when the quorum is lost, and that they resolve after recovery. It also checks the metrics of a
-// table under load, and the queries of the dashboard.
+// pages selects the alerts that page. ClusterKitCallsFail needs longer than these tests run.
+const pages = `ALERTS{severity="critical", alertstate="firing"}`
+
+// TestAlerts_FireAndResolve follows a cluster through the loss of a node, a power failure after which one node returns,
+// and its recovery. It also checks the metrics of a table under load, and the queries of the dashboard.
 func TestAlerts_FireAndResolve(t *testing.T) {
-	if *node == "" || *prometheus == "" {
-		t.Skip("`scripts/test.sh monitoring` runs this: it needs a node program and Prometheus")
-	}
-	ctx, cancel := context.WithTimeout(t.Context(), 4*time.Minute)
-	defer cancel()
-	c, err := cluster.New(ctx, *node, cluster.Spec{Dir: t.TempDir(), Nodes: 3, Partitions: 16, Replicas: 3})
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer c.Close()
-	if err := c.Form(ctx); err != nil {
-		t.Fatal(err)
-	}
-	prom := startPrometheus(t, ctx, c)
-	prom.await("all partitions to be served", func(served string, alerts []string) bool {
-		return served == "1" && len(alerts) == 0
-	})
-	startLoad(t, ctx, c.Nodes()[0])
+	c, prom := startMonitoredCluster(t)
+	nodes := c.Nodes()
+	startLoad(t, prom.ctx, nodes[0])
 	prom.checkTables()
 
-	for i, want := range []string{"ClusterKitNodeDown", "ClusterKitPartitionsNotServed"} {
-		if err := c.Nodes()[2-i].Kill(); err != nil {
-			t.Fatal(err)
-		}
-		prom.await(want, func(_ string, alerts []string) bool { return slices.Contains(alerts, want) })
-	}
+	must(t, nodes[2].Kill())
+	prom.awaitQuery(`ALERTS{alertname="ClusterKitDegraded", kind="node_down"}`)
 	for _, expr := range prom.dashboardQueries() {
 		if strings.Contains(expr, "clusterkit_failover") {
 			prom.awaitQuery("(" + expr + ") > 0")
 		}
 	}
-	prom.awaitQuery(`ALERTS{alertname="ClusterKitTableCallsFail", table="kv"}`)
-	for _, n := range c.Nodes()[1:] {
-		if err := n.Start(); err != nil {
-			t.Fatal(err)
-		}
+	must(t, nodes[1].Kill())
+	prom.awaitQuery(`ALERTS{alertname="ClusterKitCallsFail", table="kv"}`)
+	must(t, nodes[0].Kill())
+	must(t, nodes[0].Start())
+	prom.awaitPage("ClusterKitDown")
+
+	must(t, nodes[1].Start())
+	must(t, nodes[2].Start())
+	prom.awaitQuery(`absent(ALERTS{alertname=~"ClusterKit(Down|Critical|Degraded|NodeMissing|DataLost)"})`)
+}
+
+// Prometheus 2.42 keeps the last values of a target that exceeds its sample_limit. They always say "healthy".
+func TestAlerts_StaleValuesHideNothing(t *testing.T) {
+	c, prom := startMonitoredCluster(t)
+	prom.limitSamples()
+	startLoad(t, prom.ctx, c.Nodes()[0]) // The first requests to a table add series on all nodes.
+	prom.awaitPage("ClusterKitDown")
+	if prom.query("count_over_time(clusterkit_build_info[2m])", "") == "" {
+		t.Error("the page came over two minutes after the last scrape")
 	}
-	prom.await("the alerts to resolve", func(served string, alerts []string) bool {
-		return served == "1" && len(alerts) == 0
-	})
+}
+
+func must(t *testing.T, err error) {
+	t.Helper()
+	if err != nil {
+		t.Fatal(err)
+	}
+}
+
+// startMonitoredCluster returns when Prometheus has scraped three healthy nodes.
+func startMonitoredCluster(t *testing.T) (*cluster.Cluster, *promServer) {
+	if *node == "" || *prometheus == "" {
+		t.Skip("`scripts/test.sh monitoring` runs this: it needs a node program and Prometheus")
+	}
+	ctx, cancel := context.WithTimeout(t.Context(), 5*time.Minute)
+	t.Cleanup(cancel)
+	c, err := cluster.New(ctx, *node, cluster.Spec{Dir: t.TempDir(), Nodes: 3, Partitions: 16, Replicas: 3})
+	must(t, err)
+	t.Cleanup(func() { c.Close() })
+	must(t, c.Form(ctx))
+	prom := startPrometheus(t, ctx, c)
+	prom.awaitQuery(`job:clusterkit_quorum:bool == 1 and on () sum(up) == 3 unless on () ALERTS`)
+	return c, prom
 }
 
 // startPrometheus starts Prometheus with the configuration in this directory, modified to scrape the
@@ -89,7 +108,7 @@ func startPrometheus(t *testing.T, ctx context.Context, c *cluster.Cluster) *pro
 		if err != nil {
 			t.Fatal(err)
 		}
-		text := strings.ReplaceAll(string(b), "_interval: 15s", "_interval: 1s")
+		text := strings.ReplaceAll(string(b), "interval: 15s", "interval: 1s")
 		for i, n := range c.Nodes() {
 			text = strings.Replace(text, fmt.Sprintf("10.0.0.%d:8080", i+1), n.Addr(cluster.HTTP), 1)
 		}
@@ -101,7 +120,8 @@ func startPrometheus(t *testing.T, ctx context.Context, c *cluster.Cluster) *pro
 	if err != nil {
 		t.Fatal(err)
 	}
-	cmd := exec.CommandContext(ctx, *prometheus, "--config.file="+filepath.Join(dir, "prometheus.yml"),
+	configFile := filepath.Join(dir, "prometheus.yml")
+	cmd := exec.CommandContext(ctx, *prometheus, "--config.file="+configFile,
 		"--storage.tsdb.path="+filepath.Join(dir, "data"), "--web.listen-address="+spare.Addr(cluster.HTTP))
 	log, err := os.Create(filepath.Join(dir, "log"))
 	if err != nil {
@@ -119,27 +139,41 @@ func startPrometheus(t *testing.T, ctx context.Context, c *cluster.Cluster) *pro
 			t.Logf("Prometheus log:\n%s", b)
 		}
 	})
-	return &promServer{t: t, ctx: ctx, url: "http://" + spare.Addr(cluster.HTTP)}
+	return &promServer{
+		t: t, ctx: ctx, url: "http://" + spare.Addr(cluster.HTTP), process: cmd.Process, configFile: configFile,
+	}
 }
 
-// await polls Prometheus until ok returns true. ok receives the fraction of partitions that are
-// served, and the names of the pending and firing alerts. It omits the alerts about tables, which depend on the
-// speed of the machine and on the last minutes.
-func (prom *promServer) await(what string, ok func(served string, alerts []string) bool) {
+// limitSamples sets a sample_limit that the nodes just meet.
+func (prom *promServer) limitSamples() {
+	config, err := os.ReadFile(prom.configFile)
+	must(prom.t, err)
+	config = fmt.Appendf(config, "    sample_limit: %s\n", prom.query("max(scrape_samples_scraped)", ""))
+	must(prom.t, os.WriteFile(prom.configFile, config, 0o600))
+	must(prom.t, prom.process.Signal(syscall.SIGHUP))
+}
+
+// awaitQuery polls Prometheus until the result of a query is not empty.
+func (prom *promServer) awaitQuery(expr string) {
 	prom.t.Helper()
 	tick := time.NewTicker(200 * time.Millisecond)
 	defer tick.Stop()
-	for {
-		served := prom.query("job:clusterkit_partitions_served:ratio", "")
-		alerts := strings.Fields(prom.query(`ALERTS{alertname!~"ClusterKit(Table|Replica|Storage).*"}`, "alertname"))
-		if ok(served, alerts) {
-			return
-		}
+	for prom.query(expr, "") == "" {
+		alerts := prom.query("ALERTS", "alertname")
 		select {
 		case <-tick.C:
 		case <-prom.ctx.Done():
-			prom.t.Fatalf("timed out waiting for %s: served ratio %s, alerts %v", what, served, alerts)
+			prom.t.Fatalf("timed out waiting for a result of %s; the alerts are %q", expr, alerts)
 		}
+	}
+}
+
+// awaitPage waits until an alert pages, and checks that it is the only one.
+func (prom *promServer) awaitPage(want string) {
+	prom.t.Helper()
+	prom.awaitQuery(pages)
+	if got := prom.query(pages, "alertname"); got != want {
+		prom.t.Errorf("got the pages %q, want %s", got, want)
 	}
 }
 

@@ -37,19 +37,11 @@ func startLoad(t *testing.T, ctx context.Context, n *cluster.Node) {
 	}
 }
 
-// awaitQuery polls Prometheus until the result of a query is not empty.
-func (prom *promServer) awaitQuery(expr string) {
-	prom.t.Helper()
-	prom.await("a result of "+expr, func(string, []string) bool { return prom.query(expr, "") != "" })
-}
-
-// checkTables waits until Prometheus has the right size of the table, and a result for every recording rule and
-// every query of the dashboard about tables.
+// checkTables waits until Prometheus has the right size of the table, and a result for every query of
+// the dashboard about tables.
 func (prom *promServer) checkTables() {
 	prom.t.Helper()
 	prom.awaitQuery(`sum(clusterkit_table_keys{table="kv"}) == ` + strconv.Itoa(loadKeys))
-	prom.awaitQuery(`job_table:clusterkit_table_errors:ratio_rate5m{table="kv"} >= 0`)
-	prom.awaitQuery(`job_table:clusterkit_table_request_duration_seconds:p99_rate5m{table="kv"} > 0`)
 	for _, expr := range prom.dashboardQueries() {
 		if !strings.Contains(expr, "clusterkit_table_") && !strings.Contains(expr, "clusterkit_replica_") {
 			expr = "(" + expr + ") or vector(0)" // It must be valid, but may be empty in this cluster.

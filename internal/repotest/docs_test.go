@@ -125,11 +125,33 @@ func TestDocs_RunbooksOfAlertsResolve(t *testing.T) {
 	}
 	for _, runbook := range runbooks {
 		page, anchor, _ := strings.Cut(strings.TrimPrefix(runbook[1], repository), "#")
+		wanted := []string{anchor}
+		if anchor == "{{$labels.kind}}" {
+			wanted = alertingProblems(t)
+		}
 		headings := anchors(t, page) // fails if the page is missing
-		if anchor != "" && !slices.Contains(headings, anchor) {
-			t.Errorf("broken runbook_url: %s has no heading %q", page, anchor)
+		for _, anchor := range wanted {
+			if !slices.Contains(headings, anchor) {
+				t.Errorf("broken runbook_url: %s has no heading %q", page, anchor)
+			}
 		}
 	}
+}
+
+// alertingProblems returns the kinds of problems that GET /metrics can report.
+func alertingProblems(t *testing.T) (kinds []string) {
+	t.Helper()
+	onlyInStatus := []string{"uneven_load", "slow", "storage_full", "not_reporting"}
+	declaration := regexp.MustCompile(`ProblemKind = "(\w+)"`)
+	for _, match := range declaration.FindAllStringSubmatch(readText(t, "topology/health.go"), -1) {
+		if !slices.Contains(onlyInStatus, match[1]) {
+			kinds = append(kinds, match[1])
+		}
+	}
+	if len(kinds) == 0 {
+		t.Fatal("topology/health.go declares no kinds of problems")
+	}
+	return kinds
 }
 
 func TestDocs_IndexReachesEveryPage(t *testing.T) {

@@ -5,7 +5,8 @@
 // replica. Both have the severity "degraded", so that is also the status of the cluster.
 //
 // To add a problem, declare its kind in the public package topology, and report it from one of the checks that Of
-// lists. A fault of single replicas needs only a row in replicaFaults.
+// lists. A fault of single replicas needs only a row in replicaFaults. Its severity decides whether someone is paged,
+// and its alert links to a section that you add to docs/alerts.md.
 //
 // All functions are pure.
 package health

@@ -43,6 +43,16 @@ func (c *cluster) forwardOnly() { c.a.ForwardOnly, c.b.ForwardOnly, c.c.ForwardO
 
 func (c *cluster) report(nodes ...api.NodeStats) { c.seen.Tables = &api.TableReport{Nodes: nodes} }
 
+func (c *cluster) differOnFollower() {
+	c.b.Problems = []topology.ServiceProblem{{Kind: public.ProblemMachineDiffers, Node: "b", Machine: "ledger"}}
+}
+
+func failHook(n *topology.Node, role topology.Role) {
+	n.Problems = []topology.ServiceProblem{
+		{Kind: public.ProblemHookFailing, Node: n.ID, Workload: topology.HookFor(role)},
+	}
+}
+
 var job = topology.Workload{Kind: topology.WorkloadJob, Name: "import"}
 
 var healthCases = []struct {
@@ -75,6 +85,19 @@ var healthCases = []struct {
 			n.Suspension = topology.SuspensionFor(n.Impairment)
 		}
 	}},
+	{"critical suspended@a", "free disk space, because", func(c *cluster) {
+		c.a.Impairment = topology.ImpairmentDiskFull
+		c.a.Suspension = topology.SuspensionFor(c.a.Impairment)
+	}},
+	{"critical hook_failing@a", "", func(c *cluster) { failHook(c.a, topology.RolePrimary) }},
+	{"degraded hook_failing@a", "", func(c *cluster) { failHook(c.a, topology.RoleRevoked) }}, // It serves again.
+	{"degraded hook_failing@b", "", func(c *cluster) { failHook(c.b, topology.RolePrimary) }}, // The role has moved.
+	{"degraded hook_failing@b", "", func(c *cluster) { failHook(c.b, topology.RoleReplica) }},
+	{"critical machine_differs@b", "", (*cluster).differOnFollower},
+	{"degraded machine_differs@b", "", func(c *cluster) {
+		c.differOnFollower()
+		c.follower.MachineStopped = true
+	}},
 	{"critical only_forwards under_replicated", "ForwardOnly", func(c *cluster) {
 		c.forwardOnly()
 		*c.partition = topology.Partition{}
@@ -87,7 +110,7 @@ var healthCases = []struct {
 	}},
 	{"degraded falling_behind@b", "reduce the writes", func(c *cluster) { c.follower.FallingBehind = true }},
 	{"degraded rebuilding@b", "partition-0", func(c *cluster) { c.follower.Integrity = topology.IntegrityRebuilding }},
-	{"degraded mismatch", "clusterkit verify", func(c *cluster) { c.partition.Mismatch = true }},
+	{"critical mismatch", "clusterkit verify", func(c *cluster) { c.partition.Mismatch = true }},
 	{"degraded suspended@b", "disk full", func(c *cluster) {
 		c.b.Impairment = topology.ImpairmentDiskFull
 		c.b.Suspension = topology.SuspensionFor(c.b.Impairment)
@@ -101,7 +124,7 @@ var healthCases = []struct {
 	}},
 	{"degraded unfinished_restore", "--discard", func(c *cluster) { c.Restore = &topology.Restore{} }},
 	{"degraded recovering", "", func(c *cluster) { c.seen.Recovering = true }},
-	{"degraded disconnected@a disconnected@a", "a cannot connect to b", func(c *cluster) {
+	{"critical disconnected@a disconnected@a", "a cannot connect to b", func(c *cluster) {
 		c.a.Problems = []topology.ServiceProblem{{Kind: public.ProblemDisconnected, Node: "a", Peer: "b"}}
 		c.seen.Disconnected = []string{"b", "c"}
 	}},

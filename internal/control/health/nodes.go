@@ -46,6 +46,13 @@ var suspensionAdvice = map[topology.SuspensionReason]string{
 	topology.SuspendedHook:     "see its log, and check its store",
 }
 
+// writeFaults has the remedy for each impairment that fails a primary's writes.
+var writeFaults = map[topology.Impairment]string{
+	topology.ImpairmentStoreDown: "start its store",
+	topology.ImpairmentDiskFull:  "free disk space",
+	topology.ImpairmentDiskStuck: "check its disk",
+}
+
 // suspendedNodes only warns of a node that seems to work again, so that its wait does not block a rollout.
 // Nothing shows that for a job, which no longer runs there.
 func suspendedNodes(t *topology.Topology) (problems []public.Problem) {
@@ -68,8 +75,8 @@ func suspendedNodes(t *topology.Topology) (problems []public.Problem) {
 			p.Severity = public.SeverityWarning
 		}
 		leads := func(partition *topology.Partition) bool { return partition.Primary == n.ID }
-		if !n.Electable() && slices.ContainsFunc(t.Partitions, leads) {
-			p.Severity, p.Advice = public.SeverityCritical, "start its store, because it still leads partitions"
+		if remedy, failsWrites := writeFaults[n.Impairment]; failsWrites && slices.ContainsFunc(t.Partitions, leads) {
+			p.Severity, p.Advice = public.SeverityCritical, remedy+", because it still leads partitions"
 		}
 		problems = append(problems, p)
 	}
@@ -134,13 +141,9 @@ func serviceProblems(t *topology.Topology, seen Observations) (problems []public
 	}
 	for _, record := range records {
 		problem := Describe(record)
-		failsCalls := func(p *topology.Partition) bool {
-			r := p.Replica(record.Node)
-			return r != nil && r.MachineStopped && p.NoIntactReplica()
-		}
-		if record.Kind == public.ProblemMachineStopped && slices.ContainsFunc(t.Partitions, failsCalls) {
+		if harmsCalls(t, record) {
 			problem.Severity = public.SeverityCritical
-			if record.Command == 0 {
+			if record.Kind == public.ProblemMachineStopped && record.Command == 0 {
 				problem.Advice += "; if it has lost its state, clusterkit promote starts it empty: try --dry-run first"
 			}
 		}
@@ -149,7 +152,32 @@ func serviceProblems(t *topology.Topology, seen Observations) (problems []public
 	return problems
 }
 
-// Describe explains a record of failing work.
+// harmsCalls reports whether calls fail because of a record, or may get wrong results. That makes it critical.
+func harmsCalls(t *topology.Topology, s topology.ServiceProblem) bool {
+	switch s.Kind {
+	case public.ProblemDisconnected, public.ProblemForwardsFailing, public.ProblemReplicationFailing,
+		public.ProblemMachineBlocked:
+		return true
+	case public.ProblemMachineStopped:
+		return slices.ContainsFunc(t.Partitions, func(p *topology.Partition) bool {
+			r := p.Replica(s.Node)
+			return r != nil && r.MachineStopped && p.NoIntactReplica()
+		})
+	case public.ProblemMachineDiffers: // A replica that is known to be wrong has stopped, and answers no call.
+		return slices.ContainsFunc(t.Partitions, func(p *topology.Partition) bool {
+			r := p.Replica(s.Node)
+			return p.Index == s.Partition && r != nil && !r.MachineStopped
+		})
+	case public.ProblemHookSlow, public.ProblemHookFailing: // Calls wait only for the current role of a primary.
+		return slices.ContainsFunc(t.Partitions, func(p *topology.Partition) bool {
+			return p.Index == s.Partition && p.Primary == s.Node &&
+				s.Workload == topology.HookFor(t.Assignment(t.Node(s.Node), p).Role)
+		})
+	}
+	return false
+}
+
+// Describe explains a record of failing work. Only [Of] can tell whether it is critical.
 func Describe(s topology.ServiceProblem) public.Problem {
 	p := public.Problem{
 		Kind: s.Kind, Severity: public.SeverityDegraded, Advice: "see the log of " + s.Node, Error: s.Error,
@@ -181,7 +209,6 @@ func Describe(s topology.ServiceProblem) public.Problem {
 				s.Machine, first, s.Command)
 		}
 	case public.ProblemMachineBlocked:
-		p.Severity = public.SeverityCritical
 		p.Message = fmt.Sprintf("%s refuses commands on %s, in %s", what, s.Node, where)
 		p.Advice = "remove the cause, and it continues by itself"
 	case public.ProblemMachineSaveFailing:
@@ -211,7 +238,6 @@ func Describe(s topology.ServiceProblem) public.Problem {
 		p.Message = fmt.Sprintf("%s cannot connect to %s, so those calls fail", s.Node, s.Peer)
 		p.Advice = fmt.Sprintf("open the RaftAddr of %s to %s", s.Peer, s.Node)
 	case public.ProblemReplicationFailing:
-		p.Severity = public.SeverityCritical
 		p.Message = fmt.Sprintf("%s cannot replicate to %s, so the writes that need that replica fail", s.Node, s.Peer)
 		p.Advice = fmt.Sprintf("check the store of %s, and that %s can reach it", s.Peer, s.Node)
 	case public.ProblemLeaseGrowing:

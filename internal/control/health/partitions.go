@@ -145,7 +145,7 @@ func unreliableData(t *topology.Topology) (problems []public.Problem) {
 	}
 	if len(differing) > 0 {
 		problems = append(problems, public.Problem{
-			Kind: public.ProblemMismatch, Severity: public.SeverityDegraded,
+			Kind: public.ProblemMismatch, Severity: public.SeverityCritical,
 			Subject: public.Subject{Partitions: differing},
 			Message: "the replicas of " + nameSome(differing) + " have different data, and no majority agrees",
 			Advice: "replace the node with the wrong data, or restore a backup; " +

@@ -25,6 +25,7 @@ const gracePeriod = 25 * time.Second
 // begin starts an action while calls are in flight.
 func (w *world) begin(format string, args ...any) {
 	w.t.Helper()
+	w.monitor.awaitPage()
 	w.load.burst()
 	w.observe()
 	w.copies.lastAction.Store(new(time.Now()))

@@ -28,6 +28,7 @@
 //   - A job or a lock has one holder, and its tokens rise. A failure that leaves a quorum interrupts none elsewhere.
 //   - With a quorum, all partitions accept calls again within recoveryLimit, and without an operator.
 //   - A node does not report "healthy" while its calls fail, and GET /failovers does not understate an outage.
+//   - The alert rules page someone when calls keep failing or data is lost, and at no other time; see TestAlerts.
 //
 // # Short and long runs
 //

@@ -13,6 +13,7 @@ import (
 // lateHooks are events in which a store works, but takes long to change its role.
 var lateHooks = []event{
 	{name: "promotion-hangs", shortSize: 3, needs: []requirement{ownStore, spareVote}, play: promotionHangs},
+	{name: "all-promotions-hang", shortSize: 3, needs: []requirement{ownStore, spareVote}, play: allPromotionsHang},
 	{name: "slow-demotion", shortSize: 3, needs: []requirement{ownStore, severalNodes}, play: slowDemotion},
 }
 
@@ -50,6 +51,24 @@ func promotionHangs(w *world) {
 	})
 	w.expectService()
 	w.hookStore(node).delay.Store(nil)
+}
+
+// allPromotionsHang is a failover that no store can complete, so moving the roles again does not help.
+func allPromotionsHang(w *world) {
+	victim := w.replicasOfAPartition()[0]
+	survivors := except(w.cluster.Running(), victim)
+	for _, i := range survivors {
+		w.hookStore(i).delay.Store(&hookDelay{clusterkit.RolePrimary, time.Hour})
+	}
+	w.kill(victim)
+	w.pass(20 * time.Second)
+	w.expect(w.cluster.Node(w.anyNode()).Health().Has(topology.ProblemHookSlow), "health names the hooks")
+	w.begin("the promotions return")
+	for _, i := range survivors {
+		w.hookStore(i).delay.Store(nil)
+	}
+	w.expectService()
+	w.start(victim)
 }
 
 // slowDemotion replaces a node whose demotions take a good part of RoleChangeTimeout.

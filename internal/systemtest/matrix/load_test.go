@@ -62,9 +62,28 @@ func (l *load) start() (stop func()) {
 			l.launch()
 		}
 	})
+	l.calls.Go(func() {
+		for l.world.monitor != nil && wakeup.Sleep(ctx, probePeriod) {
+			l.probe()
+		}
+	})
 	return func() {
 		cancel()
 		l.calls.Wait()
+	}
+}
+
+// probe starts a call for each partition through each node, so that the monitor overlooks no outage.
+func (l *load) probe() {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if len(l.entries) == 0 {
+		l.world.monitor.recordFailure(time.Now())
+	}
+	for _, e := range l.entries {
+		l.calls.Go(func() {
+			_ = l.world.inEachPartition(e, func(key string) error { return l.call(e, key) }) // call records failures.
+		})
 	}
 }
 
@@ -127,7 +146,7 @@ func (l *load) call(e entry, key string) error {
 	if isStore {
 		l.world.ledger.begin(key, losses(e.node, key))
 	}
-	mayFail := l.mayFail.Load()
+	mayFail, began := l.mayFail.Load(), time.Now()
 	err := checked(l.world.t, e.app.call(ctx, key))
 	if isStore {
 		l.world.ledger.end(key, err)
@@ -135,6 +154,7 @@ func (l *load) call(e entry, key string) error {
 	if err == nil || e.ctx.Err() != nil {
 		return err
 	}
+	l.world.monitor.recordFailure(began)
 	failure := fmt.Sprintf("at %v, the call of %s through %s failed: %v", l.world.now(), key, nodeID(e.number), err)
 	if wasHealthy.Load() && isHealthy() {
 		l.world.t.Errorf("the node reports a healthy cluster, but %s", failure)

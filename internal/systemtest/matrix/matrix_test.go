@@ -29,6 +29,14 @@ func cellName(f feature, e event, size int) string {
 	return fmt.Sprintf("%s/%s/%d-nodes", f.name, e.name, size)
 }
 
+func featureNamed(name string) feature {
+	return features[slices.IndexFunc(features, func(f feature) bool { return f.name == name })]
+}
+
+func eventNamed(name string) event {
+	return events[slices.IndexFunc(events, func(e event) bool { return e.name == name })]
+}
+
 // shortCells returns the names of the cells of the short run. It plays each event for the first row to which the event
 // applies, and every cell that finds a known defect.
 func shortCells(t *testing.T) map[string]bool {
@@ -74,8 +82,7 @@ func TestShortestLease(t *testing.T) {
 	} {
 		t.Run(cell.feature+"/"+cell.event, func(t *testing.T) {
 			t.Parallel()
-			f := features[slices.IndexFunc(features, func(f feature) bool { return f.name == cell.feature })]
-			e := events[slices.IndexFunc(events, func(e event) bool { return e.name == cell.event })]
+			f, e := featureNamed(cell.feature), eventNamed(cell.event)
 			bubble.Test(t, func(t *testing.T) { newWorld(t, f, 3, 1, lease.MinDuration).play(e) })
 		})
 	}

@@ -63,6 +63,10 @@ type world struct {
 	unsound map[int]bool
 	// killed has the process.isKilled of each node.
 	killed sync.Map
+	// addresses has a unique name for the *ClusterKit of each process, including those that have ended.
+	addresses sync.Map
+	// monitor is nil unless the test is about alerts.
+	monitor *monitor
 	// database is the source of the cache.
 	database  database
 	lateSaves lateSaves
@@ -95,6 +99,7 @@ func (w *world) declare(node *clusterkit.ClusterKit) app {
 	i := nodeNumber(node.GetMyNodeID())
 	isKilled := new(atomic.Bool)
 	w.killed.Store(i, isKilled)
+	defer w.addresses.Store(node, fmt.Sprintf("%s@%v", nodeID(i), w.now()))
 	return w.feature.declare(process{
 		t: w.t, node: node, dataDir: w.cluster.DataDir(i), release: w.releases[i], database: &w.database,
 		lateSaves: &w.lateSaves,

@@ -17,6 +17,5 @@ func CollectScrub(metrics chan<- prometheus.Metric, stats scrub.Stats) {
 	if stats.Interval > 0 {
 		out.gauge("replica_scrub_age_seconds", "Age of this node's last complete pass: the longest time that one of "+
 			"its replicas has gone without a scrub.", stats.Age.Seconds())
-		out.gauge("replica_scrub_interval_seconds", "NodeOptions.ScrubInterval.", stats.Interval.Seconds())
 	}
 }
