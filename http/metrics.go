@@ -145,6 +145,8 @@ func (s scrape) collectProcess() {
 		ready[check.Name] = boolToFloat(check.OK)
 	}
 	gauges(s, "ready", "1 if the named readiness check passes.", "check", ready)
+	s.gauge("expects_calls", "1 from this node's first readiness until it begins to stop.",
+		boolToFloat(s.handler.node.ExpectsCalls()))
 	s.gauge("insecure", "1 if Security.Insecure leaves the cluster port or gossip unprotected.",
 		boolToFloat(s.handler.config.Insecure))
 	for action, p := range map[string]permission{"read": permRead, "operate": permOperate} {

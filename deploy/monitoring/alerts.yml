@@ -7,13 +7,13 @@ groups:
   - name: clusterkit
     interval: 15s
     rules:
-      # The problems that the members report. A node that is starting or stopping has no quorum, which is no news.
+      # The problems that the nodes report, except that one has no quorum while it starts or stops.
       # After a failed scrape, Prometheus may keep a node's old values for five minutes, so those are left out too.
       - record: job_kind_name_severity:clusterkit_problems:max
         expr: |
           max by (job, kind, name, severity) (
             clusterkit_problems > 0
-              unless on (job, instance) clusterkit_ready{check="member"} == 0
+              unless (clusterkit_problems{kind="no_quorum"} and on (job, instance) clusterkit_expects_calls == 0)
               unless on (job, instance) up == 0
           )
 
@@ -91,17 +91,18 @@ groups:
 
       # Calls can fail in a sound cluster, for example from overload. The three parts are the calls of a table that
       # gave up, the requests that its primaries refused, which include those of outside clients, and routed requests.
+      # With irate, every scrape must show failures. rate would join the short retries of a rollout into one outage.
       - alert: ClusterKitCallsFail
         expr: |
           (
-            sum by (job, table) (rate(clusterkit_table_failed_calls_total[2m])) > 0
-              unless sum by (job, table) (rate(clusterkit_table_failed_calls_total[2m]))
-                / sum by (job, table) (rate(clusterkit_table_requests_total[2m])) <= 0.01
+            sum by (job, table) (irate(clusterkit_table_failed_calls_total[2m])) > 0
+              unless sum by (job, table) (irate(clusterkit_table_failed_calls_total[2m]))
+                / sum by (job, table) (irate(clusterkit_table_requests_total[2m])) <= 0.01
           )
-          or sum by (job, table) (rate(clusterkit_table_errors_total{reason!~"invalid|denied"}[2m]))
-            / sum by (job, table) (rate(clusterkit_table_requests_total[2m])) > 0.05
-          or sum by (job, route) (rate(clusterkit_route_requests_total{outcome=~"unavailable|unknown"}[2m]))
-            / sum by (job, route) (rate(clusterkit_route_requests_total[2m])) > 0.01
+          or sum by (job, table) (irate(clusterkit_table_errors_total{reason!~"invalid|denied"}[2m]))
+            / sum by (job, table) (irate(clusterkit_table_requests_total[2m])) > 0.05
+          or sum by (job, route) (irate(clusterkit_route_requests_total{outcome=~"unavailable|unknown"}[2m]))
+            / sum by (job, route) (irate(clusterkit_route_requests_total[2m])) > 0.01
         for: 5m
         labels: {severity: critical}
         annotations:

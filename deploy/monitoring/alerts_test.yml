@@ -36,7 +36,7 @@ tests:
     input_series:
       - {series: 'clusterkit_build_info{job="kv", instance="a"}', values: '1x200'}
       - {series: 'clusterkit_problems{job="kv", instance="a", kind="no_quorum", severity="critical"}', values: '1x9'}
-      - {series: 'clusterkit_ready{job="kv", instance="a", check="member"}', values: '0x9'}
+      - {series: 'clusterkit_expects_calls{job="kv", instance="a"}', values: '0x9'}
     promql_expr_test:
       - {eval_time: 1m, expr: *firing, exp_samples: [{labels: '{alertname="ClusterKitDown"}', value: 1}]}
 
@@ -77,6 +77,7 @@ tests:
       - {series: 'clusterkit_build_info{job="kv", instance="a"}', values: '1x200'}
       - {series: 'clusterkit_build_info{job="kv", instance="b"}', values: '1x200'}
       - {series: 'clusterkit_problems{job="kv", instance="b", kind="no_quorum", severity="critical"}', values: '1x20'}
+      - {series: 'clusterkit_expects_calls{job="kv", instance="b"}', values: '0x20'}
       - {series: 'clusterkit_ready{job="kv", instance="b", check="member"}', values: '0x20'}
     promql_expr_test:
       - {eval_time: 9m, expr: *firing}
@@ -194,6 +195,16 @@ tests:
         values: '0+60x20'
     promql_expr_test:
       - {eval_time: 10m, expr: *firing, exp_samples: [{labels: '{alertname="ClusterKitCallsFail"}', value: 1}]}
+
+  - name: each step of a rollout causes some retries
+    interval: 30s
+    input_series:
+      - {series: 'clusterkit_build_info{job="kv", instance="a"}', values: '1x200'}
+      - {series: 'clusterkit_table_requests_total{job="kv", instance="a", table="users"}', values: '0+100x20'}
+      - series: 'clusterkit_table_errors_total{job="kv", instance="a", table="users", reason="unavailable"}'
+        values: '0x2 50x2 100x2 150x2 200x2 250x2 300x2'
+    promql_expr_test:
+      - {eval_time: 9m, expr: *firing}
 
   - name: one route is unavailable, and another gets invalid requests
     interval: 1m

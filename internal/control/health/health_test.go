@@ -135,6 +135,10 @@ var healthCases = []struct {
 	{"healthy node_retired@c", "", func(c *cluster) {
 		c.c.State, c.c.Reason = topology.NodeDown, topology.DownStopped
 	}},
+	{"degraded node_down@c", "", func(c *cluster) { // It may still hold a lock.
+		c.c.State, c.c.Reason = topology.NodeDown, topology.DownStopped
+		c.Stragglers = []topology.Straggler{{Node: "c"}}
+	}},
 	{"healthy paused", "many nodes", func(c *cluster) { c.Pause = &topology.Pause{Reason: topology.PauseMassFailure} }},
 	{"healthy only_forwards", "", (*cluster).forwardOnly},
 	{"healthy few_voters", "only 2 of 3", func(c *cluster) { c.c.NonVoter = true }},

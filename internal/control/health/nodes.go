@@ -21,6 +21,9 @@ func degradedNode(kind public.ProblemKind, node, predicate, advice string) publi
 func downNodes(t *topology.Topology) (problems []public.Problem) {
 	const ifRunning = "; if it runs, it is cut off or too slow to hold a lease"
 	retired := t.RetiredNodes()
+	for _, s := range t.Stragglers {
+		delete(retired, s.Node) // It may still hold locks, so their next holders wait.
+	}
 	for _, n := range t.Nodes {
 		switch {
 		case retired[n.ID]:

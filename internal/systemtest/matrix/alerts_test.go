@@ -15,8 +15,8 @@ const (
 	// pageLimit is how long calls may keep failing without a page: the minute of the rules, one scrape, and the time
 	// that a node needs to notice.
 	pageLimit = 90 * time.Second
-	// resolveLimit is how long a page may last after the last failed call.
-	resolveLimit = 75 * time.Second
+	// resolveLimit is how long a page may last after the last failed call. The rules look back two minutes.
+	resolveLimit = 2*time.Minute + 2*scrapeInterval
 	probePeriod  = 4 * time.Second
 	// outageGap is the longest time between two failed calls of one outage.
 	outageGap = probePeriod + callLimit
@@ -29,7 +29,9 @@ const (
 	reportsLoss = `ALERTS{alertstate="firing", alertname="ClusterKitDataLost"}`
 	missesLoss  = `absent(` + reportsLoss + `)`
 	// mayPage includes what would page if it lasted. Most events are over within a minute, but not in a large cluster.
-	mayPage = `ALERTS{severity="critical", alertname!="ClusterKitDataLost"}
+	// ClusterKitCallsFail also counts requests that were retried, so it may be pending for a few scrapes.
+	mayPage = `ALERTS{severity="critical", alertname!~"ClusterKitDataLost|ClusterKitCallsFail"}
+		or count_over_time(ALERTS{alertname="ClusterKitCallsFail"}[1m]) >= 4
 		or job_kind_name_severity:clusterkit_problems:max{severity="critical"}`
 )
 
@@ -44,6 +46,7 @@ var shortAlertCells = map[string]bool{
 	"volatile-hooks/power-failure/3-nodes":        true,
 	"durable-hooks/all-stores-down/3-nodes":       true,
 	"durable-hooks/all-promotions-hang/3-nodes":   true,
+	"routes/follower-delay-grows/3-nodes":         true,
 	"routes/hang-follower/3-nodes":                true,
 	"routes/cut-between-followers/3-nodes":        true,
 	"memory-machines/rollout-cannot-open/1-nodes": true,

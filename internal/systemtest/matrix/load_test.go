@@ -64,7 +64,9 @@ func (l *load) start() (stop func()) {
 	})
 	l.calls.Go(func() {
 		for l.world.monitor != nil && wakeup.Sleep(ctx, probePeriod) {
-			l.probe()
+			if l.interval.Load() <= int64(usualInterval) { // Otherwise the event needs an idle cluster.
+				l.probe()
+			}
 		}
 	})
 	return func() {
