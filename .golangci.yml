@@ -4,7 +4,7 @@ version: "2"
 
 run:
   relative-path-mode: cfg
-  build-tags: [redis] # the tests that need redis-server
+  build-tags: [install, redis] # the tests that only these steps of scripts/test.sh run
 
 issues:
   max-issues-per-linter: 0

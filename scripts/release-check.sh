@@ -1,7 +1,7 @@
 #!/usr/bin/env bash
 # Uses this checkout as a new user would after a release. It serves the published modules from a file proxy, installs
 # the CLI, and builds the programs and imports of the documentation in a new module.
-# The unreleased version enters only a temporary module cache.
+# The unreleased version enters only a temporary module cache. internal/repotest tests the steps with a clone.
 set -euo pipefail
 cd "$(dirname "$0")/.."
 

@@ -10,7 +10,7 @@ cd "$(dirname "$0")/.."
 quick="vet components features"
 ci="lint system models race crashes redis"
 long="full matrix matrix-short-lease sequences mutations histories engine-histories race-system race-tables race-rest
-	portable peers gin sqlite cross release-check faults upgrade soak monitoring attack page"
+	portable peers gin sqlite cross install release-check faults upgrade soak monitoring attack page"
 
 # The directory of a test decides its tier. Most tests in these directories run whole clusters or compile programs,
 # like those of the other modules. All other directories of the library are in the quick tier.
@@ -187,6 +187,10 @@ step_cross() { ## compile and vet for macOS, Windows, and Linux on arm64 and 386
 		GOOS=${platform%/*} GOARCH=${platform#*/} in_modules ". $other_modules" \
 			go vet -gcflags='all=-N -l -dwarf=false' ./...
 	done
+}
+
+step_install() { ## follow getting started, and the READMEs of the adapters and examples, from an empty directory
+	run_tests -count=1 -tags install -run TestInstall ./internal/repotest
 }
 
 step_release-check() { ## serve this checkout as a release, and use it from new modules

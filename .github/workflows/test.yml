@@ -28,7 +28,7 @@ jobs:
       - run: make test
       - run: sudo apt-get update && sudo apt-get install -y redis-server
       - run: scripts/test.sh system models race redis
-      - run: TIMING=false scripts/test.sh peers gin sqlite upgrade cross release-check
+      - run: TIMING=false scripts/test.sh peers gin sqlite upgrade cross install release-check
 
   # Windows has no make, so this job calls go test itself.
   laptops:

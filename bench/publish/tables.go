@@ -1,5 +1,7 @@
 package main
 
+import "slices"
+
 // tables has the tables that a page can ask for, by name.
 var tables = map[string]table{
 	"ratios": {
@@ -30,6 +32,16 @@ var tables = map[string]table{
 			{title: "writes/s, 512 callers", step: "loads-512", metric: "write, 512 callers: throughput"},
 		},
 	},
+	"footprint": {
+		all:  line{title: "program", step: "footprint", system: "readme"},
+		rows: []line{{title: "`main.go`"}},
+		columns: []line{
+			{title: "binary, MB", metric: "binary"},
+			{title: "other modules", metric: "other modules"},
+			{title: "memory per node, MB", metric: "idle memory"},
+			{title: "idle CPU per node, % of a core", metric: "idle CPU"},
+		},
+	},
 	"lookup": {
 		all: line{title: "call", step: "lookup", system: "table"},
 		rows: []line{
@@ -51,8 +63,10 @@ var tables = map[string]table{
 		},
 	},
 	"outages-in-brief": {
-		all:     line{title: "median outage, ms", step: "failover", show: median},
-		rows:    failoverRows,
+		all: line{title: "median outage, ms", step: "failover", show: median},
+		rows: slices.DeleteFunc(slices.Clone(failoverRows), func(row line) bool {
+			return row.system == "table-lease-50ms"
+		}),
 		columns: outageColumns,
 	},
 	"outages": {

@@ -16,7 +16,7 @@ func All(peers Peers) []command.Group {
 		}},
 		{Title: "Demonstrations", Commands: []command.Command{demoCommand, tourCommand}},
 		{Title: "The control plane", Commands: []command.Command{
-			lookupCommand, formCommand, slowCommand, balanceCommand, scaleCommand,
+			footprintCommand, lookupCommand, formCommand, slowCommand, balanceCommand, scaleCommand,
 		}},
 		{Title: "Tests of the guarantees", Commands: []command.Command{
 			faults.Command, faults.SoakCommand, soakDataCommand, jepsenCommand, upgradeCommand, kubernetes.Command,

@@ -7,7 +7,6 @@ import (
 	"io"
 	"net/http"
 	"os"
-	"os/exec"
 	"path/filepath"
 	"regexp"
 	"runtime"
@@ -31,28 +30,23 @@ var originalCommands = []string{
 		"DATA_DIR=./data/node3",
 }
 
-// TestReadme_ProgramFormsACluster starts the unchanged program of README.md three times, sends each node the request
-// that the README shows, and checks that SIGTERM stops them gracefully.
+// TestReadme_ProgramFormsACluster follows README.md from an empty directory. It starts the program three times, sends
+// each node the request that the README shows, runs the CLI, and checks that SIGTERM stops the nodes gracefully.
 func TestReadme_ProgramFormsACluster(t *testing.T) {
 	t.Parallel()
 	readme := readText(t, "README.md")
-	program := goBlock.FindStringSubmatch(readme)
 	request := regexp.MustCompile("`curl localhost:8080(/.*?)` prints `(.*?)`").FindStringSubmatch(readme)
-	var readmeCommands []string
-	for line := range strings.Lines(readme) {
-		if variables, ok := strings.CutSuffix(line, " go run main.go\n"); ok {
-			readmeCommands = append(readmeCommands, variables)
-		}
+	user := newNewcomer(t)
+	binary, readmeCommands := user.follow(t, "README.md")
+	if request == nil || len(readmeCommands) != 3 {
+		t.Fatal("README.md lacks the three commands that start its program, or the request for it")
 	}
-	if program == nil || request == nil || len(readmeCommands) != 3 {
-		t.Fatal("README.md lacks its program, the three commands that start it, or the request for it")
-	}
-	binary := buildProgram(t, program[1])
 	for name, commands := range map[string][]string{"readme": readmeCommands, "original": originalCommands} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			nodes := startNodes(t, binary, commands)
 			waitForOneOwner(t, nodes, request[1], request[2])
+			user.checkCLI(t, nodes)
 			if runtime.GOOS == "windows" { // It has no SIGTERM.
 				return
 			}
@@ -106,27 +100,15 @@ func readText(t *testing.T, path string) string {
 	return string(content)
 }
 
-// buildProgram compiles source against this module and returns the path of the binary.
-func buildProgram(t *testing.T, source string) string {
-	t.Helper()
-	dir := t.TempDir()
-	file := filepath.Join(dir, "main.go")
-	if err := os.WriteFile(file, []byte(source), 0o600); err != nil {
-		t.Fatal(err)
-	}
-	binary := filepath.Join(dir, "program.exe") // Windows needs the suffix, and other systems ignore it.
-	if output, err := exec.CommandContext(t.Context(), "go", "build", "-o", binary, file).CombinedOutput(); err != nil {
-		t.Fatalf("go build: %v\n%s", err, output)
-	}
-	return binary
-}
-
 // startNodes runs the binary once for each list of variables. Other programs may use the ports in these lists, so
 // each node gets free ones instead.
 func startNodes(t *testing.T, binary string, commands []string) (nodes []*cluster.Node) {
 	t.Helper()
+	if len(commands) == 0 {
+		t.Fatal("the page has no command that starts a node")
+	}
 	dir := t.TempDir()
-	replacements := []string{"./data", dir}
+	var replacements []string
 	for i, command := range commands {
 		n, err := cluster.NewNode(cluster.Spec{Dir: dir}, i+1)
 		if err != nil {
@@ -137,12 +119,17 @@ func startNodes(t *testing.T, binary string, commands []string) (nodes []*cluste
 			t.Logf("the log of %s:\n%s", n.ID, n.Output())
 		})
 		replacements = append(replacements, fmt.Sprint(":", 8080+i), fmt.Sprint(":", n.Ports[cluster.HTTP]))
+		n.Setenv("DATA_DIR", n.DataPath()) // The default would be in this checkout.
 		for variable := range strings.FieldsSeq(command) {
 			name, value, _ := strings.Cut(variable, "=")
+			if name == "DATA_DIR" {
+				value = filepath.Join(dir, value)
+			}
 			n.Setenv(name, strings.NewReplacer(replacements...).Replace(value))
 		}
 		n.Setenv("RAFT_ADDR", n.Addr(cluster.Raft))
 		n.Setenv("GOSSIP_ADDR", n.Addr(cluster.Gossip))
+		n.Setenv("APP_ADDR", n.Addr(cluster.KV))
 		n.Args = []string{binary}
 		if err := n.Start(); err != nil {
 			t.Fatal(err)
