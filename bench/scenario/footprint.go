@@ -58,7 +58,7 @@ func buildReadmeProgram(ctx context.Context, dir string) (string, error) {
 		return "", errors.New("README.md has no Go block: restore its program")
 	}
 	source, binary := filepath.Join(dir, "main.go"), filepath.Join(dir, "program")
-	if err := os.WriteFile(source, []byte(program), 0o600); err != nil {
+	if err := os.WriteFile(source, []byte(program), 0o600); err != nil { //#nosec G703 -- our own temporary directory
 		return "", err
 	}
 	build := exec.CommandContext(ctx, "go", "build", "-C", root, "-o", binary, source) //#nosec G204 -- our own paths
