@@ -109,7 +109,7 @@ func requiredPermission(method, path string) permission {
 		return permExport
 	case path == "/backup" || path == "/backup/begin":
 		return permImport
-	case method != http.MethodGet && method != http.MethodHead:
+	case path == debugPath, method != http.MethodGet && method != http.MethodHead:
 		return permOperate
 	case path == "/join-info" || path == "/health" || path == "/ready" || path == "/openapi.yaml" || path == "/ui" ||
 		strings.HasPrefix(path, "/ui/"):

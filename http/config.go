@@ -156,6 +156,8 @@ type Config struct {
 	// Insecure is true if Security.Insecure leaves the cluster port or gossip unprotected. The handler only
 	// exports it as a metric.
 	Insecure bool
+	// Options describes the node's options in GET /debug/clusterkit. It must hold no secret.
+	Options map[string]any
 	// Logger receives panics in endpoints. Default: they are not logged.
 	Logger *slog.Logger
 	// Started is the time at which the node was created.

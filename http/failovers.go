@@ -16,18 +16,10 @@ import (
 // maxFailoverPartitions limits the partitions that GET /failovers lists for one failover.
 const maxFailoverPartitions = 1024
 
-// failoverList is the response of GET /failovers.
-type failoverList struct {
-	Node string `json:"node"`
-	// Since is the time before which the node knows no failover.
-	Since     time.Time           `json:"since"`
-	Failovers []httpjson.Failover `json:"failovers"`
-}
-
 // serveFailovers serves GET /failovers: the failovers that this node has witnessed, newest first.
 func (h *Handler) serveFailovers(w http.ResponseWriter, r *http.Request) error {
 	failovers, _ := h.node.Failovers().ChangedSince(0)
-	list := failoverList{Node: h.node.ID(), Since: h.config.Started, Failovers: []httpjson.Failover{}}
+	list := httpjson.FailoverList{Node: h.node.ID(), Since: h.config.Started, Failovers: []httpjson.Failover{}}
 	if len(failovers) == failover.MaxFailovers {
 		list.Since = failovers[0].At
 	}

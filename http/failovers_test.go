@@ -53,9 +53,9 @@ func (f *fakeNode) recoverNode(id string) {
 	f.commit(copies...)
 }
 
-func listFailovers(t *testing.T, h *Handler, query string) failoverList {
+func listFailovers(t *testing.T, h *Handler, query string) httpjson.FailoverList {
 	t.Helper()
-	var list failoverList
+	var list httpjson.FailoverList
 	w := get(h, "/failovers"+query)
 	if err := json.Unmarshal(w.Body.Bytes(), &list); err != nil || w.Code != http.StatusOK {
 		t.Fatalf("got %d %s", w.Code, w.Body)

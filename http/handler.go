@@ -142,6 +142,7 @@ func (h *Handler) readRoutes() []route {
 		{"/timeline", h.serveTimeline, nil},
 		{"/failovers", h.serveFailovers, pageParams},
 		{"/metrics", h.metrics.serve, anyQuery},
+		{debugPath, h.serveDebug, nil},
 		{"/openapi.yaml", assetEndpoint("application/yaml", openAPIText), nil},
 		{"/ui", dashboardEndpoint(), anyQuery},
 	}

@@ -868,6 +868,25 @@ paths:
       summary: Metrics in the Prometheus text format, all named clusterkit_*
       responses:
         "200": {description: Metrics, content: {text/plain: {}}}
+  /debug/clusterkit:
+    get:
+      security: [{token: []}]
+      summary: The options and the goroutines of this node, which "clusterkit debug" collects
+      description: It needs an operator's rights, and neither a quorum nor a topology. The contents are for people, and may change in any release.
+      responses:
+        "200":
+          description: The process
+          content:
+            application/json:
+              schema:
+                type: object
+                required: [node_id, options, goroutines]
+                properties:
+                  node_id: {type: string}
+                  options: {type: object, description: "The options by name. Of secrets it shows only whether they are set, or how many."}
+                  goroutines: {type: string, description: "The innermost 32 calls of each distinct stack, without arguments and labels"}
+        "401": {$ref: "#/components/responses/Error"}
+        "403": {$ref: "#/components/responses/Error"}
   /openapi.yaml:
     get:
       summary: This description

@@ -63,6 +63,7 @@ func TestRoles_Permissions(t *testing.T) {
 	for line, allowed := range map[string]string{
 		"GET /cluster":        "tenant backup writer ops admin",
 		"GET /data":           "backup writer ops admin",
+		"GET " + debugPath:    "ops admin",
 		"POST /rebalance":     "ops admin",
 		"POST /verify":        "ops admin",
 		"POST /backup/export": "backup writer admin",

@@ -47,6 +47,14 @@ type CompactedEvent struct {
 	Version uint64 `json:"version"` // the version of the snapshot that follows
 }
 
+// FailoverList is the response of GET /failovers.
+type FailoverList struct {
+	Node string `json:"node"`
+	// Since is the time before which the node knows no failover.
+	Since     time.Time  `json:"since"`
+	Failovers []Failover `json:"failovers"`
+}
+
 // Failover is an element of GET /failovers, and the payload of a "failover" event. http/openapi.yaml describes the
 // fields. A duration is null until its stage has ended.
 type Failover struct {

@@ -122,8 +122,8 @@ func New(c *config.Config) *Node {
 	n.workloads.router = n.newRouter()
 	n.handler = ckhttp.New(ckhttp.Config{
 		Node: newAPINode(n), Access: n.ports.HTTPAccess(), Names: c.HostNames(),
-		ForwardServices: c.ForwardServices,
-		Insecure:        c.SecurityRisks() != nil, Logger: n.logger, Started: time.Now(),
+		ForwardServices: c.ForwardServices, Options: c.Describe(),
+		Insecure: c.SecurityRisks() != nil, Logger: n.logger, Started: time.Now(),
 	})
 	n.events = hooks.NewLifecycle(&n.Ownership, n.logger)
 	return n
