@@ -343,6 +343,11 @@ func (a apiClient) notAPIError(u *url.URL, got string) error {
 func (a apiClient) get(ctx context.Context, path string, query url.Values, result any) error {
 	ctx, cancel := context.WithTimeout(ctx, responseTimeout)
 	defer cancel()
+	return a.getUntilDone(ctx, path, query, result)
+}
+
+// getUntilDone is like get, but waits for the body until ctx is done.
+func (a apiClient) getUntilDone(ctx context.Context, path string, query url.Values, result any) error {
 	resp, err := a.openGet(ctx, path, query)
 	if err != nil {
 		return err

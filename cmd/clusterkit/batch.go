@@ -43,15 +43,17 @@ func (c *batchClient) pinCluster(ctx context.Context) (string, error) {
 		return "", err
 	}
 	c.clusterID = document.Cluster.ID
-	var hosts []string
-	for _, node := range document.Cluster.Nodes {
-		hosts = append(hosts, node.IP)
-	}
-	isCurrent := func(host string) bool { return canonicalHost(host) == canonicalHost(c.Addr.base.Host) }
-	if slices.ContainsFunc(hosts, isCurrent) {
-		c.otherHosts = slices.DeleteFunc(hosts, isCurrent)
+	if slices.ContainsFunc(document.Cluster.Nodes, c.Addr.isAdvertisedBy) {
+		for _, node := range slices.DeleteFunc(document.Cluster.Nodes, c.Addr.isAdvertisedBy) {
+			c.otherHosts = append(c.otherHosts, node.IP)
+		}
 	}
 	return c.clusterID, nil
+}
+
+// isAdvertisedBy reports whether a is the node's address in the topology.
+func (a *address) isAdvertisedBy(node api.NodeDocument) bool {
+	return canonicalHost(node.IP) == canonicalHost(a.base.Host)
 }
 
 // canonicalHost returns the same text for the common spellings of a loopback address.

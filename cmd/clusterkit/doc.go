@@ -9,5 +9,6 @@
 // CLUSTERKIT_ADDR, and defaults to localhost:8080.
 //
 // The exit status is 0 on success, 1 if the operation failed or was rejected, and 2 for a usage
-// error. Results go to standard output. Progress, warnings and errors go to standard error.
+// error. "status --check" exits with 0 for a healthy cluster, 1 for a degraded one, and otherwise 2.
+// Results go to standard output. Progress, warnings and errors go to standard error.
 package main

@@ -24,6 +24,18 @@ const (
 	exitIncomplete = 3 // a backup or a restore has everything but some state machines
 )
 
+// The exit codes of "status --check" besides exitOK. A usage error thus counts as critical too.
+const (
+	exitDegraded = 1
+	exitCritical = 2 // also if the health is unknown
+)
+
+// exitError is an error that chooses the exit code.
+type exitError struct {
+	error
+	code int
+}
+
 func main() {
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
 	context.AfterFunc(ctx, stop) // A second signal ends a command that is blocked on a pipe.
@@ -36,10 +48,13 @@ func main() {
 // The help lists the groups in this order, with the everyday commands first.
 type cli struct {
 	Observe struct {
-		Status  statusCmd  `cmd:"" help:"Show the nodes, the leader, and partition health and balance."`
-		Watch   watchCmd   `cmd:"" help:"Stream cluster changes, one per line."`
-		Key     keyCmd     `cmd:"" help:"Show the partition, primary and replicas of a key."`
-		Version versionCmd `cmd:"" help:"Print the release of this program."`
+		Status     statusCmd     `cmd:"" help:"Show the nodes, the leader, and partition health and balance."`
+		Partitions partitionsCmd `cmd:"" help:"List the partitions with their states, primaries and replicas."`
+		Failovers  failoversCmd  `cmd:"" help:"List the recent failovers, and how long each took."`
+		Watch      watchCmd      `cmd:"" help:"Stream cluster changes, one per line."`
+		Key        keyCmd        `cmd:"" help:"Show the partition, primary and replicas of a key."`
+		Debug      debugCmd      `cmd:"" help:"Write an archive for a bug report, without secrets or data."`
+		Version    versionCmd    `cmd:"" help:"Print the release of this program."`
 	} `embed:"" group:"See what the cluster does"`
 
 	Nodes struct {
@@ -135,6 +150,9 @@ func run(ctx context.Context, args []string, stdout, stderr io.Writer) (code int
 	}
 	if err := command.Run(e); err != nil {
 		safePrintf(stderr, "clusterkit: %v\n", err)
+		if exit, ok := errors.AsType[exitError](err); ok {
+			return exit.code
+		}
 		if errors.Is(err, errBackupIncomplete) {
 			return exitIncomplete
 		}

@@ -22,6 +22,7 @@ const maxListed = 15
 type statusCmd struct {
 	apiClient
 	outputFlags
+	Check bool `help:"Exit with 0 if the cluster is healthy, 1 if degraded, and 2 if critical or if the check fails."`
 }
 
 // getStatus fetches GET /status.
@@ -35,11 +36,28 @@ func (a apiClient) getStatus(ctx context.Context) (status httpjson.Status, err e
 	return status, nil
 }
 
-// Run fetches and prints the status. It offers the user's credentials only if the node has withheld something.
+// Run prints the status. With --check, whatever is not known to be healthy or degraded counts as critical, because a
+// cluster that has died cannot say so.
 func (c *statusCmd) Run(e *env) error {
+	health, err := c.show(e)
+	switch {
+	case !c.Check:
+		return err
+	case err != nil:
+		return exitError{fmt.Errorf("the health is unknown: %w", err), exitCritical}
+	case health == topology.Healthy:
+		return nil
+	case health == topology.Degraded:
+		return exitError{fmt.Errorf("the health is %q", health), exitDegraded}
+	}
+	return exitError{fmt.Errorf("the health is %q", health), exitCritical}
+}
+
+// show fetches and prints the status. It offers the user's credentials only if the node has withheld something.
+func (c *statusCmd) show(e *env) (topology.HealthStatus, error) {
 	status, err := c.getStatus(e.ctx)
 	if err != nil {
-		return err
+		return "", err
 	}
 	if status.Redacted {
 		c.offersCredentials = true
@@ -48,10 +66,10 @@ func (c *statusCmd) Run(e *env) error {
 		}
 	}
 	if c.wantsJSON() {
-		return printJSON(e.stdout, status)
+		return status.Status, printJSON(e.stdout, status)
 	}
 	printStatus(e.stdout, status)
-	return nil
+	return status.Status, nil
 }
 
 // printStatus prints the status as text. Except for the problems, typical output fits in 80 columns.

@@ -70,3 +70,38 @@ func TestStatus_ShowsTheErrorsOfProblemsToAnOperator(t *testing.T) {
 		wantContains(t, "status", out, want)
 	}
 }
+
+func TestStatus_CheckExitsByHealth(t *testing.T) {
+	t.Parallel()
+	refuse := func(status int, code string) http.HandlerFunc {
+		return respondWith(status, "application/json", `{"error":{"code":"`+code+`"}}`)
+	}
+	for name, tc := range map[string]struct {
+		handler      http.HandlerFunc
+		flags        []string
+		plain, check int
+	}{
+		"healthy":        {respondWithStatus(`"status":"healthy","problems":[{"severity":"warning"}]`), nil, 0, 0},
+		"degraded":       {respondWithStatus(`"status":"degraded"`), nil, 0, 1},
+		"critical":       {respondWithStatus(`"status":"critical"`), nil, 0, 2},
+		"unknown health": {respondWithStatus(`"status":"new"`), nil, 0, 2},
+		"no health":      {respondWithStatus(`"version":1`), nil, 0, 2},
+		"no topology":    {refuse(503, "not_ready"), nil, 1, 2},
+		"denied":         {refuse(403, "denied"), nil, 1, 2},
+		"other server":   {respondWith(200, "application/json", `{"status":"healthy"}`), nil, 1, 2},
+		"no response":    {func(http.ResponseWriter, *http.Request) { panic(http.ErrAbortHandler) }, nil, 1, 2},
+		"no token file":  {respondWithStatus(`"status":"healthy"`), []string{"--token-file=missing"}, 1, 2},
+		"usage error":    {respondWithStatus(`"status":"healthy"`), []string{"--typo"}, 2, 2},
+	} {
+		addr := startFakeNode(t, map[string]http.HandlerFunc{"/status": tc.handler})
+		for _, format := range []string{"--output=text", "--json"} {
+			args := append([]string{"status", "--addr", addr, format}, tc.flags...)
+			plain, want, _ := runCLI(t.Context(), args...)
+			check, got, _ := runCLI(t.Context(), append(args, "--check")...)
+			if plain != tc.plain || check != tc.check || got != want {
+				t.Errorf("%s %s: got exit %d and %q, and with --check %d and %q; want %d, %d and the same output",
+					name, format, plain, want, check, got, tc.plain, tc.check)
+			}
+		}
+	}
+}

@@ -1,0 +1,206 @@
+package main
+
+import (
+	"bytes"
+	"cmp"
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"maps"
+	"slices"
+	"strings"
+	"sync"
+	"time"
+
+	"github.com/skshohagmiah/clusterkit/http/api"
+	"github.com/skshohagmiah/clusterkit/internal/util/sanitize"
+)
+
+const (
+	topologyFile   = "topology.json"
+	metricsFile    = "metrics.txt"
+	optionsFile    = "options.json"
+	goroutinesFile = "goroutines.txt"
+	// allFiles stands for every file of a node in debugNode.missing.
+	allFiles = "everything"
+)
+
+// debugDocuments has the endpoint of each file that is a redacted response. It omits /timeline, whose texts quote
+// notes and errors.
+var debugDocuments = map[string]string{
+	"status.json": "status", topologyFile: "cluster", "partitions.json": "partitions", "settings.json": "settings",
+	// A node serves these even without a topology.
+	"failovers.json": "failovers", "health.json": "health/detailed", "consensus.json": "consensus/stats",
+}
+
+var errOtherNode = errors.New("another node responds at this address: use each node's own, and no load balancer")
+
+// debugNode is one node that debug asks, and what it has returned.
+type debugNode struct {
+	client apiClient
+	// id is "" for an address from the command line, until the node has responded.
+	id string
+	// isTokenWithheld means that the user has a token, but client does not.
+	isTokenWithheld bool
+	// cluster has the ID and the members in the node's topology, if it has one.
+	cluster api.ClusterDocument
+
+	mu      sync.Mutex // guards the maps during collect
+	files   map[string][]byte
+	missing map[string]error // by file name
+}
+
+// collect fetches the node's files. It sends the requests together, so that one endpoint that hangs costs no other.
+func (n *debugNode) collect(ctx context.Context, timeout time.Duration) {
+	ctx, cancel := context.WithTimeout(ctx, timeout)
+	defer cancel()
+	n.client.headerTimeout = timeout
+	n.files, n.missing = map[string][]byte{}, map[string]error{}
+	if err := n.identify(ctx); err != nil {
+		n.missing[allFiles] = err
+		return
+	}
+	var requests sync.WaitGroup
+	for file := range debugDocuments {
+		requests.Go(func() {
+			content, err := n.fetchDocument(ctx, file)
+			n.record(file, content, err)
+		})
+	}
+	requests.Go(func() {
+		content, err := n.fetchMetrics(ctx)
+		n.record(metricsFile, content, err)
+	})
+	options, goroutines, err := n.fetchProcess(ctx)
+	n.record(optionsFile, options, err)
+	n.record(goroutinesFile, goroutines, err)
+	requests.Wait()
+	if slices.Contains(slices.Collect(maps.Values(n.missing)), errOtherNode) {
+		n.files, n.missing = nil, map[string]error{allFiles: errOtherNode} // Not every file names its node.
+	}
+}
+
+func (n *debugNode) record(file string, content []byte, err error) {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	if err != nil {
+		n.missing[file] = err
+		return
+	}
+	n.files[file] = content
+}
+
+// identify learns or checks the node's ID. Another server may have inherited the address of a dead member, so an
+// address from the topology gets no token before it has passed.
+func (n *debugNode) identify(ctx context.Context) error {
+	client := n.client
+	if n.id != "" {
+		client = client.withoutToken()
+	}
+	var health struct {
+		NodeID string `json:"node_id"`
+	}
+	if err := client.getUntilDone(ctx, "health", nil, &health); err != nil {
+		return err
+	}
+	if health.NodeID == "" {
+		return client.notAPIError(client.Addr.base.JoinPath("health"), unexpectedJSON)
+	}
+	if n.id = cmp.Or(n.id, health.NodeID); n.id != health.NodeID {
+		return errOtherNode
+	}
+	return nil
+}
+
+// fetchDocument returns one of debugDocuments.
+func (n *debugNode) fetchDocument(ctx context.Context, file string) ([]byte, error) {
+	var body json.RawMessage
+	if err := n.client.getUntilDone(ctx, debugDocuments[file], nil, &body); err != nil {
+		return nil, err
+	}
+	var document map[string]any
+	decoder := json.NewDecoder(bytes.NewReader(body))
+	decoder.UseNumber() // A float64 would round large indexes.
+	if err := decoder.Decode(&document); err != nil {
+		return nil, err
+	}
+	if id, ok := document["node_id"].(string); ok && id != n.id {
+		return nil, errOtherNode
+	}
+	if file == topologyFile {
+		var topology api.Document
+		if err := json.Unmarshal(body, &topology); err != nil {
+			return nil, err
+		}
+		n.cluster = api.ClusterDocument{ID: topology.Cluster.ID, Nodes: topology.Cluster.Nodes}
+	}
+	redactJSON(document)
+	return formatJSON(document)
+}
+
+func (n *debugNode) fetchMetrics(ctx context.Context) ([]byte, error) {
+	resp, err := n.client.openGet(ctx, "metrics", nil)
+	if err != nil {
+		return nil, err
+	}
+	defer func() { _ = resp.Body.Close() }()
+	body, err := io.ReadAll(io.LimitReader(resp.Body, maxResponseBytes))
+	if err != nil {
+		return nil, fmt.Errorf("read the metrics: %w", err)
+	}
+	metrics := redactMetrics(string(body))
+	if metrics == "" || len(body) == maxResponseBytes {
+		return nil, n.client.notAPIError(resp.Request.URL, "other metrics")
+	}
+	return []byte(sanitize.Lines(metrics)), nil
+}
+
+// fetchProcess returns the options and the goroutines. The node itself keeps secrets and data out of these, because an
+// operator's role may have no right to them.
+func (n *debugNode) fetchProcess(ctx context.Context) (options, goroutines []byte, err error) {
+	var process struct {
+		NodeID     string          `json:"node_id"`
+		Options    json.RawMessage `json:"options"`
+		Goroutines string          `json:"goroutines"`
+	}
+	if err := n.client.getUntilDone(ctx, "debug/clusterkit", nil, &process); err != nil {
+		return nil, nil, err
+	}
+	if process.NodeID != n.id {
+		return nil, nil, errOtherNode
+	}
+	options, err = formatJSON(process.Options)
+	return options, []byte(sanitize.Lines(process.Goroutines)), err
+}
+
+// formatJSON returns what printJSON prints.
+func formatJSON(v any) ([]byte, error) {
+	var text bytes.Buffer
+	err := printJSON(&text, v)
+	return text.Bytes(), err
+}
+
+// printOutcome tells the user what is missing, with one line for each distinct error.
+func (n *debugNode) printOutcome(out io.Writer) {
+	host := n.client.Addr.base.Host
+	name := cmp.Or(n.id, host)
+	if len(n.missing) == 0 {
+		safePrintf(out, "%s: complete\n", name)
+	}
+	filesByError := map[string][]string{}
+	for _, file := range slices.Sorted(maps.Keys(n.missing)) {
+		err := n.missing[file]
+		text := err.Error()
+		if unreachable, ok := errors.AsType[*unreachableError](err); ok {
+			text = fmt.Sprintf("no response from %s (%v)", host, unreachable.cause) // --addr is not at fault.
+		} else if n.isTokenWithheld && hasErrorCode(err, "unauthorized") {
+			text = "it got no token, because --addr is not in the topology: add --nodes " + host
+		}
+		filesByError[text] = append(filesByError[text], file)
+	}
+	for _, text := range slices.Sorted(maps.Keys(filesByError)) {
+		safePrintf(out, "%s: lacks %s: %s\n", name, strings.Join(filesByError[text], ", "), text)
+	}
+}
