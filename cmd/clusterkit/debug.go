@@ -32,9 +32,11 @@ type debugCmd struct {
 func (*debugCmd) Help() string {
 	return `Collects the status, topology, failovers, metrics, options and goroutines of each reachable node. It needs an operator's rights on the node at --addr, and no quorum. It succeeds even if other nodes fail, and summary.json in the archive lists what is missing.
 
-The archive has no tokens, keys, values, custom data or errors of your program. It does have addresses, file paths, and the names of nodes, tables, routes, jobs and functions.
+The archive has no tokens, keys, values, custom data or errors of your program. It does have addresses,
+file paths, and the names of nodes, tables, routes, jobs and functions.
 
-The command finds the other nodes in the topology. It sends them the token only if --addr is in the topology too, because behind a tunnel or a proxy their addresses may belong to other servers. Otherwise, list them in --nodes.
+The command finds the other nodes in the topology. It sends them the token only if --addr is in the topology too,
+because behind a tunnel or a proxy their addresses may belong to other servers. Otherwise, list them in --nodes.
 
 Example:
 

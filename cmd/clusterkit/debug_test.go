@@ -148,7 +148,7 @@ func TestDebug_HoldsNoSecretsOrData(t *testing.T) {
 			return replica.New[string](node, "notes", replica.Options{})
 		}, func(_ int, o *clusterkit.Options) {
 			o.Services = map[string]string{"status": "postgres://app:canary-password@db"} // also the name of a field
-			o.Security.AuthToken, o.Security.AuthReads = debugToken, true                 // Each response is then an operator's.
+			o.Security.AuthToken, o.Security.AuthReads = debugToken, true                 // No request is anonymous.
 			o.Security.GossipKeys = [][]byte{[]byte("canary-of-the-gossip-key-32bytes")}
 			o.Security.Roles = []clusterkit.ClientRole{{
 				Name: "shop", Tokens: []string{roleToken}, Grants: []clusterkit.Grant{{Table: "*", Prefix: "canary-"}},
