@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/skshohagmiah/clusterkit/internal/control/fsm"
+	"github.com/skshohagmiah/clusterkit/internal/control/health"
 	"github.com/skshohagmiah/clusterkit/internal/control/topology"
 )
 
@@ -199,6 +200,25 @@ func TestConflicts_AdviceFitsTheShortage(t *testing.T) {
 		if got := Conflicts(sim.topo); len(got) != 1 || got[0] != shortage+tc.want {
 			t.Errorf("%s: got %q, want %q", tc.name, got, shortage+tc.want)
 		}
+	}
+}
+
+// Package health recognizes the shortage by its text, and must find its cause before and after the planner has reacted.
+func TestConflicts_AnOutageIsTheOnlyCause(t *testing.T) {
+	t.Parallel()
+	sim := newSimCluster(t, 16, 3, 3)
+	sim.converge()
+	n := sim.topo.Node(nodeID(2))
+	sim.apply(fsm.FailNode{Node: n.ID, UUID: n.UUID, Incarnation: n.Incarnation, Reason: topology.DownCrash})
+	for range 2 {
+		var seen health.Observations
+		seen.Conflicts = Conflicts(sim.topo)
+		got := health.Of(sim.topo, seen).Problems
+		if len(got) != 3 || got[0].Subject.Node != n.ID ||
+			!got[1].Incident.Consequence || !got[2].Incident.Consequence {
+			t.Errorf("got %#v, want the dead node with two consequences", got)
+		}
+		sim.converge()
 	}
 }
 

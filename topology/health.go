@@ -60,6 +60,20 @@ type Problem struct {
 	// Error is the beginning of the application's last error, or "". It may be a minute old. It may also contain
 	// secrets, so the HTTP API shows it only to an operator.
 	Error string `json:"error,omitempty"`
+	// Incident links the problem to its causes or its consequences. It is zero if the problem stands alone.
+	Incident Incident `json:"incident,omitzero"`
+}
+
+// Incident places a [Problem] in a group of causes and their consequences, such as a dead node and the replicas that
+// are missing because of it. To display a group, list its causes and then its consequences, each in their order in
+// Health.Problems. A consequence may be more severe than its causes.
+type Incident struct {
+	// ID is positive, and the same for all problems of the group. It has no meaning outside one [Health].
+	ID int `json:"id"`
+	// Consequence is false for a cause.
+	Consequence bool `json:"consequence,omitempty"`
+	// RepeatsAdvice means that Problem.Advice adds nothing to the lines above it in such a display.
+	RepeatsAdvice bool `json:"repeats_advice,omitempty"`
 }
 
 // String returns the message, the error and the advice as one sentence.

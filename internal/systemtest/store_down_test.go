@@ -112,3 +112,25 @@ func TestReportDataLoss_TablesDoNotMakeAnEmptyStoreTheSource(t *testing.T) {
 		})
 	}
 }
+
+// The first replica leaves the in-sync set, and its copy fails after HealAfter. The second has to stay in that set.
+func TestStoreDown_IsTheCauseOfAllOtherProblems(t *testing.T) {
+	t.Parallel()
+	bubble.Test(t, func(t *testing.T) {
+		c := newSidecarCluster(t, nil)
+		for stores := 1; stores <= 2; stores++ {
+			c.setStores(clusterkit.ImpairmentStoreDown, stores)
+			time.Sleep(2 * time.Minute)
+			problems := c.Node(0).Health().Problems
+			if len(problems) != stores+2 {
+				t.Fatalf("got %v, want %d stores, missing replicas and failed copies", problems, stores)
+			}
+			for _, p := range problems {
+				isCause := strings.Contains(p.Message, "(store down)")
+				if p.Incident.ID != problems[0].Incident.ID || p.Incident.Consequence == isCause {
+					t.Errorf("%q has %+v, want one incident with the stores as its causes", p.Message, p.Incident)
+				}
+			}
+		}
+	})
+}

@@ -5,7 +5,8 @@
 // replica. Both have the severity "degraded", so that is also the status of the cluster.
 //
 // To add a problem, declare its kind in the public package topology, and report it from one of the checks that Of
-// lists. A fault of single replicas needs only a row in replicaFaults.
+// lists. A fault of single replicas needs only a row in replicaFaults. If another problem can cause it, add the
+// evidence for that to causesOf.
 //
 // All functions are pure.
 package health
@@ -32,13 +33,15 @@ func Of(t *topology.Topology, seen Observations) public.Health {
 		return summarize(states, noQuorum(seen))
 	}
 	// Causes precede their effects. For example, a state machine that has stopped leaves the in-sync set.
-	return summarize(countStates(t),
+	health := summarize(countStates(t),
 		downNodes(t), suspendedNodes(t), recovering(seen), serviceProblems(t, seen),
 		Offline(t), missingReplicas(t), unreliableData(t), faultyReplicas(t), noRoom(t), lowSpace(t),
 		unfinishedRestore(t), paused(t), onlyForwards(t), fewVoters(t),
 		slowStorage(t, seen.Tables), missingReports(t, seen.Measurements), conflicts(seen.Conflicts),
 		unevenLoad(seen.Load),
 	)
+	linkIncidents(t, seen, health.Problems)
+	return health
 }
 
 // summarize sorts the results of checks by severity, and derives the status from the first.

@@ -122,9 +122,8 @@ func fewVoters(t *topology.Topology) []public.Problem {
 	return nil
 }
 
-// serviceProblems reports the work that fails although its partitions have a primary. A node shows its own failed
-// connections even before it has committed them.
-func serviceProblems(t *topology.Topology, seen Observations) (problems []public.Problem) {
+// serviceRecords includes the observer's own failed connections, even before it has committed them.
+func serviceRecords(t *topology.Topology, seen Observations) []topology.ServiceProblem {
 	records := t.ServiceProblems()
 	for _, peer := range seen.Disconnected {
 		record := topology.ServiceProblem{Kind: public.ProblemDisconnected, Node: seen.Node, Peer: peer}
@@ -132,7 +131,12 @@ func serviceProblems(t *topology.Topology, seen Observations) (problems []public
 			records = append(records, record)
 		}
 	}
-	for _, record := range records {
+	return records
+}
+
+// serviceProblems reports the work that fails although its partitions have a primary.
+func serviceProblems(t *topology.Topology, seen Observations) (problems []public.Problem) {
+	for _, record := range serviceRecords(t, seen) {
 		problem := Describe(record)
 		failsCalls := func(p *topology.Partition) bool {
 			r := p.Replica(record.Node)

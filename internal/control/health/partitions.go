@@ -83,6 +83,8 @@ func formatTimeOfDay(unixMillis int64) string {
 		sinceMidnight/time.Hour, sinceMidnight/time.Minute%60, sinceMidnight/time.Second%60)
 }
 
+const awaitReplicasAdvice = "start any node that is down, or wait for the copies"
+
 // missingReplicas reports the partitions that are not offline, but have fewer in-sync replicas than they should. It
 // counts the replicas, because the state "moving" can hide a missing one.
 func missingReplicas(t *topology.Topology) (problems []public.Problem) {
@@ -96,7 +98,7 @@ func missingReplicas(t *topology.Topology) (problems []public.Problem) {
 			serving = append(serving, p.ID)
 		}
 	}
-	advice := "start any node that is down, or wait for the copies"
+	advice := awaitReplicasAdvice
 	switch {
 	case len(t.Nodes) < t.Config.ReplicationFactor:
 		advice = fmt.Sprintf("add nodes, because the cluster has only %d", len(t.Nodes))
