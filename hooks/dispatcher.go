@@ -207,6 +207,7 @@ func (d *Dispatcher) Stats() fsm.HookStats {
 			stats.Oldest = max(stats.Oldest, time.Since(progress.pendingSince).Seconds())
 		}
 	}
+	stats.Unfinished = d.unfinishedHooks()
 	return stats
 }
 

@@ -1,6 +1,7 @@
 package hooks
 
 import (
+	"cmp"
 	"fmt"
 	"slices"
 	"time"
@@ -126,4 +127,35 @@ func (d *Dispatcher) Problems() (problems []topology.ServiceProblem) {
 		}
 	}
 	return problems
+}
+
+// maxUnfinished is the maximum length of HookStats.Unfinished.
+const maxUnfinished = 10
+
+// unfinishedHooks returns the value of HookStats.Unfinished. The caller must hold d.mu.
+func (d *Dispatcher) unfinishedHooks() []fsm.UnfinishedHook {
+	var failed, running []fsm.UnfinishedHook
+	now := time.Now()
+	for index, progress := range d.deliveries {
+		if progress.pendingSince.IsZero() || progress.attempts == 0 || len(d.transitionHooks)+len(d.changeHooks) == 0 {
+			continue
+		}
+		hook := fsm.UnfinishedHook{
+			Partition: topology.PartitionID(index), Role: string(progress.current.Role), Attempts: progress.attempts,
+			Running: progress.state == stateRunning, Failed: progress.failedRole != "",
+			Seconds: now.Sub(progress.pendingSince).Seconds(),
+		}
+		if hook.Failed {
+			failed = append(failed, hook)
+		} else if hook.Running {
+			running = append(running, hook)
+		}
+	}
+	oldestFirst := func(a, b fsm.UnfinishedHook) int {
+		return cmp.Or(cmp.Compare(b.Seconds, a.Seconds), cmp.Compare(a.Partition, b.Partition))
+	}
+	slices.SortFunc(failed, oldestFirst)
+	slices.SortFunc(running, oldestFirst)
+	all := slices.Concat(failed, running)
+	return all[:min(len(all), maxUnfinished)]
 }

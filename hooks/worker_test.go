@@ -354,3 +354,45 @@ func (l *logBuffer) String() string {
 	defer l.mu.Unlock()
 	return l.b.String()
 }
+
+func TestDispatcher_ListsFailedHooksBeforeRunningOnes(t *testing.T) {
+	t.Parallel()
+	bubble.Test(t, func(t *testing.T) {
+		const partitions = 12
+		cluster := newFakeCluster(t, partitions, "a")
+		d := hooks.New(cluster.config("a", 1))
+		fixed := make(chan struct{})
+		var isFixed atomic.Bool
+		d.OnTransition(func(_ context.Context, tr hooks.Transition) error {
+			if tr.Partition > 0 && !isFixed.Load() {
+				return errors.New("hook failure")
+			}
+			<-fixed
+			return nil
+		})
+		defer startDispatcher(t, d)()
+		place := func(partition int) []fsm.UnfinishedHook {
+			cluster.commit(fsm.Place{Partition: partition, Replicas: []string{"a"}})
+			advance(time.Second)
+			return d.Stats().Unfinished
+		}
+		place(0)
+		running := fsm.UnfinishedHook{Partition: "partition-0", Role: "primary", Attempts: 1, Running: true, Seconds: 2}
+		got := place(partitions - 1)
+		if len(got) != 2 || !got[0].Failed || got[0].Running || got[0].Attempts < 2 || got[1] != running {
+			t.Errorf("got %+v, want a failed hook, and then %+v", got, running)
+		}
+		for partition := 1; partition < partitions-1; partition++ {
+			got = place(partition)
+		}
+		if len(got) != 10 || got[0].Partition != "partition-11" {
+			t.Errorf("got %+v, want the ten oldest failed hooks", got)
+		}
+		isFixed.Store(true)
+		close(fixed)
+		advance(time.Minute)
+		if got := d.Stats().Unfinished; len(got) > 0 {
+			t.Errorf("got %+v after all hooks have succeeded", got)
+		}
+	})
+}

@@ -39,4 +39,17 @@ type HookStats struct {
 	// Oldest is the age in seconds of the oldest undelivered assignment, or 0 if there is none. An assignment is
 	// undelivered until its hook returns.
 	Oldest float64 `json:"oldest_seconds"`
+	// Unfinished lists the first few partitions whose hooks have failed or are running: the failed ones first, and
+	// otherwise the oldest.
+	Unfinished []UnfinishedHook `json:"unfinished,omitempty"`
+}
+
+// UnfinishedHook describes the calls for one partition. It has no error text, because anyone may read it.
+type UnfinishedHook struct {
+	Partition string  `json:"partition"`
+	Role      string  `json:"role"`
+	Attempts  int     `json:"attempts"` // for this role, including a running one
+	Running   bool    `json:"running"`
+	Failed    bool    `json:"failed"`  // since the last success
+	Seconds   float64 `json:"seconds"` // the age of the undelivered assignment
 }
