@@ -18,7 +18,11 @@ type dryRunFlag struct {
 	DryRun bool `help:"Show the positions of the affected replicas, and change nothing."`
 }
 
-func isOffline(p httpjson.Partition) bool { return p.State == string(topology.StateOffline) }
+// isOffline reports whether p is offline, or was so when the node last had a quorum.
+func isOffline(p httpjson.Partition) bool {
+	wasOffline := p.State == string(topology.StateUnknown) && p.Epoch > 0 && p.PrimaryNode == ""
+	return wasOffline || p.State == string(topology.StateOffline)
+}
 
 // isOfflineOn reports whether p is offline and has a replica on the node.
 func isOfflineOn(p httpjson.Partition, nodeID string) bool {

@@ -51,3 +51,14 @@ func TestPositions_NameThePartitionsThatRestartEmpty(t *testing.T) {
 		}
 	}
 }
+
+func TestDryRun_ShowsTheLastKnownPositionsWithoutAQuorum(t *testing.T) {
+	t.Parallel()
+	const partitions = `{"count":1,"partitions":[
+		{"id":"partition-0","state":"unknown","epoch":2,"replicas":[{"node":"a","state":"learner"}]}]}`
+	addr := startFakeNode(t, map[string]http.HandlerFunc{
+		"/partitions": respondWith(http.StatusOK, "application/json", partitions),
+	})
+	_, out, stderr := runCLI(t.Context(), "promote", "a", "--dry-run", "--addr", addr)
+	wantContains(t, "promote", out+stderr, "partition-0", "learner")
+}

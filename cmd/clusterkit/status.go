@@ -68,7 +68,11 @@ func printStatus(out io.Writer, s httpjson.Status) {
 		}
 	}
 	safePrintf(out, "; replication factor %d\n", s.ReplicationFactor)
-	safePrintf(out, "primaries   %s\nreplicas    %s\n", formatSpread(s.Primaries), formatSpread(s.Replicas))
+	primaries, replicas := formatSpread(s.Primaries), formatSpread(s.Replicas)
+	if s.Has(topology.ProblemNoQuorum) {
+		primaries, replicas = "unknown", "unknown"
+	}
+	safePrintf(out, "primaries   %s\nreplicas    %s\n", primaries, replicas)
 	if hasLoad(s) {
 		printLoad(out, s.Load)
 	}
@@ -83,7 +87,7 @@ func printStatus(out io.Writer, s httpjson.Status) {
 	printFirst(out, s.Pins, func(pin httpjson.Pin) {
 		safePrintf(out, "pinned      %s of %s on %s\n", pin.Pin, pin.Partition, pin.Node)
 	})
-	printFirst(out, s.Problems, func(p topology.Problem) { safePrintf(out, "%-11s %s\n", p.Severity, p) })
+	printProblems(out, s.Problems)
 	safePrintf(out, "\n")
 	printStatusNodes(out, s)
 }
@@ -140,7 +144,12 @@ func printStatusNodes(out io.Writer, s httpjson.Status) {
 			state += " (" + n.DownReason + ")"
 		}
 		state = strings.Join(append([]string{state}, n.Marks...), ", ")
-		safePrintf(w, "%s\t%s\t%s\t%s\t%d\t%d\t%d", n.ID, n.IP, state, raft, n.Primaries, n.Replicas, n.Learners)
+		safePrintf(w, "%s\t%s\t%s\t%s", n.ID, n.IP, state, raft)
+		if s.Has(topology.ProblemNoQuorum) {
+			safePrintf(w, "\t?\t?\t?")
+		} else {
+			safePrintf(w, "\t%d\t%d\t%d", n.Primaries, n.Replicas, n.Learners)
+		}
 		if hasLoad(s) {
 			safePrintf(w, "\t%s", formatNodeLoad(s.Load, n.ID))
 		}

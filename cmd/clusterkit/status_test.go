@@ -24,7 +24,31 @@ func TestStatus_ShowsEachPart(t *testing.T) {
 			[]string{"health      critical", `critical    it is \x1b[2J hot: cool it`},
 		},
 		{"many problems", `"problems":[` + strings.Repeat(`{},`, maxListed+1) + `{}]`, []string{"and 2 more"}},
-		{"no quorum", `"partition_states":{"unknown":2}`, []string{"none known", "2 unknown"}},
+		{
+			"causes and consequences",
+			`"problems":[
+				{"severity":"critical","message":"offline","advice":"promote","incident":{"id":1,"consequence":true}},
+				{"severity":"degraded","message":"a job fails","advice":"fix it"},
+				{"severity":"degraded","message":"b is down","advice":"start it","incident":{"id":1}},
+				{"severity":"degraded","message":"few replicas","advice":"start it","error":"full",
+					"incident":{"id":1,"consequence":true,"repeats_advice":true}}]`,
+			[]string{"cluster version 0\n" +
+				"degraded    b is down: start it\n" +
+				"critical      -> offline: promote\n" +
+				"degraded      -> few replicas (last error: full)\n" +
+				"degraded    a job fails: fix it\n\n"},
+		},
+		{
+			"many causes hide neither their consequence nor another problem",
+			`"problems":[{"message":"offline","incident":{"id":1,"consequence":true}},{"message":"damaged"}` +
+				strings.Repeat(`,{"incident":{"id":1}}`, maxListed+3) + `]`,
+			[]string{"and 3 more", "-> offline", "damaged"},
+		},
+		{
+			"no quorum",
+			`"partition_states":{"unknown":2},"problems":[{"kind":"no_quorum"}],"nodes":[{"primaries":2}]`,
+			[]string{"none known", "2 unknown", "primaries   unknown\nreplicas    unknown", "?          ?         ?\n"},
+		},
 		{
 			"copies",
 			`"tables":{"copies":[{"partition":"partition-1","node":"node-1","bytes_left":2048,"seconds_left":90.2},
