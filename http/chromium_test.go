@@ -23,11 +23,11 @@ type chromium struct {
 	calls int // number of calls so far, which is also the ID of the latest request
 }
 
-// newChromium starts a headless browser. It skips the test without -screenshot, or if Chromium is not
+// newChromium starts a headless browser. It skips the test without -screenshots, or if Chromium is not
 // installed.
 func newChromium(t *testing.T) *chromium {
 	t.Helper()
-	if *screenshot == "" {
+	if *screenshots == "" {
 		t.Skip("browser tests need an idle CPU: run them with \"scripts/test.sh page\"")
 	}
 	path, err := exec.LookPath("chromium")

@@ -122,7 +122,7 @@ func (h *Handler) readRoutes() []route {
 		{"/partitions/stats", h.servePartitionStats, nil},
 		{"/partitions/key", h.servePartitionForKey, []string{"key", "table"}},
 		{"/nodes", h.serveNodes, pageParams},
-		{"/nodes/{id}", h.nodeEndpoint(describeNode), nil},
+		{"/nodes/{id}", h.nodeEndpoint(h.describeNode), nil},
 		{"/nodes/{id}/drain", h.nodeEndpoint(drainProgress), nil},
 		{"/nodes/{id}/safe-to-stop", h.nodeEndpoint(h.safeToStop), nil},
 		{"/settings", topologyEndpoint(h, effectiveSettings), nil},

@@ -40,7 +40,8 @@ func (h *Handler) nodeEndpoint(describe func(*topology.Topology, *topology.Node)
 	}
 }
 
-func describeNode(t *topology.Topology, n *topology.Node) any {
+func (h *Handler) describeNode(t *topology.Topology, n *topology.Node) any {
+	n = asKnown(t, h.hasLease()).Node(n.ID)
 	primaries, replicas := t.ReplicaCounts(n.ID)
 	return nodeStatusJSON{
 		NodeRecord: newNodeRecord(n), Intent: string(n.Intent), WeightSet: n.WeightSet,

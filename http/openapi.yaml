@@ -34,6 +34,7 @@ paths:
   /partitions:
     get:
       summary: All partitions, ordered by index
+      description: Without a quorum, the state of each is unknown, and its other fields are the last known ones.
       parameters: [{$ref: "#/components/parameters/offset"}, {$ref: "#/components/parameters/limit"}]
       responses:
         "200":
@@ -105,6 +106,7 @@ paths:
   /nodes:
     get:
       summary: All nodes, ordered by ID, with their addresses, load and Raft role
+      description: Without a quorum, the status of each is unknown, and its counts are the last known ones.
       parameters: [{$ref: "#/components/parameters/offset"}, {$ref: "#/components/parameters/limit"}]
       responses:
         "200":
@@ -778,6 +780,27 @@ paths:
                         partition: {type: string}
                         epoch: {type: integer}
                         node: {type: string, description: Absent while it does not run; a problem then says why}
+                  workloads:
+                    type: array
+                    description: The routes, jobs and singletons of the cluster, sorted by kind and name
+                    items:
+                      type: object
+                      required: [kind, name]
+                      properties:
+                        kind: {enum: [route, job, singleton]}
+                        name: {type: string}
+                        nodes: {type: integer, description: The active nodes that declare it. Absent without a quorum.}
+                        local:
+                          type: object
+                          description: The counters of this node since its start. Absent unless it declares the work.
+                          properties:
+                            requests:
+                              type: object
+                              description: Those of a route, by outcome
+                              additionalProperties: {type: integer}
+                            running: {type: integer, description: The calls of a job that have not returned}
+                            failures: {type: integer, description: The calls of a job that have failed}
+                  hooks: {$ref: "#/components/schemas/Hooks"}
                   load: {$ref: "#/components/schemas/MeasuredLoad"}
                   tables: {$ref: "#/components/schemas/TableReport"}
         "503": {$ref: "#/components/responses/Error"}
@@ -1252,6 +1275,38 @@ components:
         message: {type: string, description: What is wrong. It names a busy key only to a client that may read all data.}
         advice: {type: string, description: What to do}
         error: {type: string, description: The application's last error. Only an operator gets it.}
+        incident:
+          type: object
+          description: Links causes and their consequences. Absent if the problem stands alone.
+          required: [id]
+          properties:
+            id: {type: integer, description: The same for all problems of the incident. Valid only in this response.}
+            consequence: {type: boolean, description: Absent for a cause}
+            repeats_advice: {type: boolean, description: A display that lists the causes first can omit this advice}
+    Hooks:
+      type: object
+      description: The calls of the application's hooks on this node, since its start
+      properties:
+        calls: {type: integer}
+        failures: {type: integer, description: Includes the panics}
+        panics: {type: integer}
+        retries: {type: integer}
+        abandoned: {type: integer, description: The copies that have failed and given up their turn}
+        running: {type: integer}
+        waiting: {type: integer, description: The partitions that wait for a slot or a retry}
+        oldest_seconds: {type: number, description: The age of the oldest role change that the hooks have not handled}
+        unfinished:
+          type: array
+          description: At most ten partitions whose hooks have failed or are running. The failed ones come first.
+          items:
+            type: object
+            properties:
+              partition: {type: string}
+              role: {type: string}
+              attempts: {type: integer}
+              running: {type: boolean}
+              failed: {type: boolean}
+              seconds: {type: number}
     RefusingWrites:
       type: object
       description: The partitions of the cluster that refuse writes. It is absent if there is none.

@@ -3,6 +3,8 @@
 package http
 
 import (
+	"fmt"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -22,4 +24,79 @@ func TestPage_ShowsServiceProblems(t *testing.T) {
 	report.Problems = nil
 	f.commit(report)
 	page.await(`!document.querySelector("#problems p")`)
+}
+
+func TestPage_ShowsConsequencesUnderTheirCauses(t *testing.T) {
+	browser := newChromium(t)
+	f := newPlacedCluster(5, 20)
+	for _, id := range []string{"node-2", "node-3", "node-4"} {
+		f.failNode(id, topology.DownCrash, crashTiming)
+	}
+	f.commit(fsm.ReportProblems{Node: "node-1", Incarnation: 1, Problems: []topology.ServiceProblem{
+		{Kind: topology.ProblemJobFailing, Node: "node-1", Workload: roomsJob, Failures: 9},
+	}})
+	pageURL, _ := serveDashboard(t, newTestHandler(f))
+	page := browser.open(pageURL)
+	page.await(counts("#problems .alert", 2) + " && " + shows("#problems .mild", "failed 9 times on node-1"))
+	page.await(counts("#problems .alert:not(.mild) .cause", 3) + " && " + shows("#problems p", "node-2 is down"))
+	page.await(shows(".cause + .consequence", "critical") + " && " + shows(".consequence", "to accept data loss"))
+	page.await(`document.body.innerText.match(/start it, or replace it|start any node/g).length === 1`)
+	page.saveScreenshot("incident")
+}
+
+// counts returns a JavaScript condition on the number of elements that match a selector.
+func counts(selector string, want int) string {
+	return fmt.Sprintf(`document.querySelectorAll(%q).length === %d`, selector, want)
+}
+
+func TestPage_ListsRoutesJobsAndHooks(t *testing.T) {
+	browser := newChromium(t)
+	n := newWorkingNode()
+	const secret = "<b>hunter2</b>"
+	n.commit(fsm.ReportProblems{Node: "node-3", Incarnation: 1, Problems: []topology.ServiceProblem{
+		{Kind: topology.ProblemJobFailing, Node: "node-3", Workload: roomsJob, Failures: 9, Error: secret},
+		{Kind: topology.ProblemHookFailing, Node: "node-3", Workload: topology.HookFor("primary"), Error: secret},
+	}})
+	n.topo.Node("node-2").Workloads = append(n.topo.Node("node-2").Workloads,
+		topology.Workload{Kind: topology.WorkloadSingleton, Name: "<i>name</i>"})
+	pageURL, _ := serveDashboard(t, New(Config{
+		Node: n, Started: time.Now(), Access: Access{Authorize: BearerTokens("operator")},
+	}))
+	page := browser.open(pageURL)
+	page.await(shows("#work tr", `rooms job declared on 3 nodes job "rooms" has failed 9 times on node-3`))
+	page.await(shows("#work", "to an operator – 6 7 rooms route declared on 3 nodes none 100 – 5"))
+	page.await(shows("#work", "mail singleton runs on node-2 none – – –") + " && " + shows("#work", "<i>name</i>"))
+	page.await(shows("#hook-faults", "on node-3") + " && " + shows("#hook-counts", "40 calls and 4 failures"))
+	page.await(shows("#hooks", "partition-3 primary failed, will retry 4 12.0 s partition-5 learner running 1 2.0 s"))
+	page.await("!" + shows("body", "hunter2"))
+	page.eval(`sessionStorage.setItem("token", "operator")`)
+	page.await(shows("#work", secret) + " && " + shows("#hook-faults", secret))
+	page.saveScreenshot("work")
+	page.resize(400)
+	page.checkFits()
+}
+
+// A node can lose its lease while it still hears from a leader. No event tells the page of that, or of its end.
+func TestPage_FollowsTheQuorumWithoutEvents(t *testing.T) {
+	browser := newChromium(t)
+	f := newPlacedCluster(3, 16)
+	var isCutOff atomic.Bool
+	f.lease = func() Lease { return Lease{Valid: !isCutOff.Load()} }
+	pageURL, _ := serveDashboard(t, newTestHandler(f))
+	page := browser.open(pageURL)
+	page.awaitHealthy()
+	isCutOff.Store(true)
+	page.awaitUnknown()
+	isCutOff.Store(false)
+	page.awaitHealthy()
+}
+
+func TestPage_SaysWhyANodeHasNoTopology(t *testing.T) {
+	browser := newChromium(t)
+	f := newUnbootstrappedNode()
+	f.noQuorumCause = "waiting for node-2"
+	pageURL, _ := serveDashboard(t, newTestHandler(f))
+	page := browser.open(pageURL)
+	page.await(shows("#problems", f.noQuorumCause) + " && " + shows("#link", "not live"))
+	page.await(shows("#tiles", "Nodes active ? unknown Partitions served ? unknown"))
 }

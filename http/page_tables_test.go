@@ -285,7 +285,7 @@ func TestPage_Tables(t *testing.T) {
 		document.querySelector(".chart").children.length === 30`)
 	page.eval(`document.body.hidden = false`)
 	page.checkFits()
-	page.saveScreenshot(*screenshot)
+	page.saveScreenshot("dashboard")
 
 	for _, width := range []int{1440, 1300, 1100, 1024} {
 		page.resize(width)

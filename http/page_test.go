@@ -3,6 +3,7 @@
 package http
 
 import (
+	"encoding/json"
 	"flag"
 	"fmt"
 	"net"
@@ -11,6 +12,7 @@ import (
 	"net/http/httputil"
 	"net/url"
 	"os"
+	"path/filepath"
 	"sync/atomic"
 	"syscall"
 	"testing"
@@ -20,7 +22,7 @@ import (
 	"github.com/skshohagmiah/clusterkit/internal/control/topology"
 )
 
-var screenshot = flag.String("screenshot", "", "file to which TestPage_Tables writes a screenshot")
+var screenshots = flag.String("screenshots", "", "directory to which the browser tests write their screenshots")
 
 // faultyListener simulates a network partition. Its connections silently drop all data, without being
 // closed.
@@ -238,13 +240,21 @@ func (page tab) checkFits() {
 	}
 }
 
-// saveScreenshot writes an image of the whole page.
-func (page tab) saveScreenshot(file string) {
+// saveScreenshot writes an image of the whole page to name.png.
+func (page tab) saveScreenshot(name string) {
 	page.t.Helper()
+	page.saveScreenshotDownTo("body", name)
+}
+
+// saveScreenshotDownTo ends the image just below the element that matches a selector.
+func (page tab) saveScreenshotDownTo(selector, name string) {
+	page.t.Helper()
+	clip := page.eval(fmt.Sprintf(`JSON.stringify({x: 0, y: 0, scale: 1, width: innerWidth,
+		height: Math.round(scrollY + document.querySelector(%q).getBoundingClientRect().bottom) + 14})`, selector))
 	var shot struct{ Data []byte }
-	options := map[string]any{"format": "png", "captureBeyondViewport": true}
+	options := map[string]any{"format": "png", "captureBeyondViewport": true, "clip": json.RawMessage(clip)}
 	page.call(page.session, "Page.captureScreenshot", options, &shot)
-	if err := os.WriteFile(file, shot.Data, 0o644); err != nil {
+	if err := os.WriteFile(filepath.Join(*screenshots, name+".png"), shot.Data, 0o644); err != nil {
 		page.t.Fatal(err)
 	}
 }

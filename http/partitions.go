@@ -41,7 +41,12 @@ func describePartition(t *topology.Topology, p *topology.Partition) httpjson.Par
 func (h *Handler) servePartitions(w http.ResponseWriter, r *http.Request) error {
 	return h.serveList(w, r, "partitions", func(t *topology.Topology) int { return len(t.Partitions) },
 		func(t *topology.Topology) (string, func() encodedBody) {
-			return "", func() encodedBody {
+			hasQuorum, keySuffix := h.hasLease(), ""
+			if !hasQuorum {
+				keySuffix = "-unconfirmed"
+			}
+			return keySuffix, func() encodedBody {
+				t := asKnown(t, hasQuorum)
 				return encodeList(t.Partitions, func(p *topology.Partition) any { return describePartition(t, p) })
 			}
 		})

@@ -35,7 +35,7 @@ func (h *Handler) serveStatus(w http.ResponseWriter, r *http.Request) error {
 	}
 	measured := h.measure(r.Context()) // It may wait, so everything else is read afterwards.
 	t, seen := h.node.Topology(), h.node.Observations()
-	status := h.describeCluster(t, seen.NoQuorum)
+	status := h.describeCluster(asKnown(t, !seen.NoQuorum))
 	status.Load, status.Tables = withoutKey(measured.Load), measured.Tables
 
 	// A meter does not know to which table, cache or route a key belongs, so no narrower grant suffices.
@@ -67,25 +67,28 @@ func (h *Handler) measure(ctx context.Context) (measured health.Measurements) {
 	return measured
 }
 
-// describeCluster returns the part of the status that the topology and Raft provide. If those may be stale, it does
-// not present the leader, the states of the nodes or the singletons as current.
-func (h *Handler) describeCluster(t *topology.Topology, mayBeStale bool) httpjson.Status {
+// asKnown returns t for display. Without a quorum, a node cannot tell whether the others have failed or have carried on
+// without it, so every state is unknown. The endpoints by which clients route keep the last states, as the best guess.
+func asKnown(t *topology.Topology, hasQuorum bool) *topology.Topology {
+	if hasQuorum {
+		return t
+	}
+	return t.Unconfirmed()
+}
+
+// describeCluster returns the part of the status that needs no other node.
+func (h *Handler) describeCluster(t *topology.Topology) httpjson.Status {
 	consensus, b := h.node.Consensus(), balanceOf(t)
 	status := httpjson.Status{
 		ID: t.ClusterID, Name: t.Config.ClusterName, Version: t.Version,
 		PartitionCount: len(t.Partitions), ReplicationFactor: t.Config.ReplicationFactor,
 		ClusterVersion: t.ClusterVersion, HighestClusterVersion: t.HighestClusterVersion(),
 		Primaries: b.primaries, Replicas: b.replicas, Moves: countMoves(t), Pins: h.describeRebalance(t).Pins,
-	}
-	if !mayBeStale {
-		status.Leader, status.Singletons = leaderID(t, consensus), describeSingletons(t)
+		Leader: leaderID(t, consensus), Singletons: describeSingletons(t),
+		Workloads: describeWorkloads(t, h.node.WorkloadStats()), Hooks: h.node.Hooks(),
 	}
 	for _, n := range t.Nodes {
-		node := describeMember(n, b.nodes[n.ID], consensus)
-		if mayBeStale {
-			node.Status, node.DownReason, node.Leader = topology.NodeUnknown.String(), "", false
-		}
-		status.Nodes = append(status.Nodes, node)
+		status.Nodes = append(status.Nodes, describeMember(n, b.nodes[n.ID], consensus))
 	}
 	return status
 }
@@ -105,7 +108,7 @@ func redactErrors(problems []public.Problem, r *http.Request) (redacted bool) {
 
 // leaderID returns the NodeID of the Raft leader, or "" if it is unknown.
 func leaderID(t *topology.Topology, c fsm.RaftStatus) string {
-	if n := t.NodeByUUID(c.LeaderUUID); n != nil {
+	if n := t.NodeByUUID(c.LeaderUUID); n != nil && n.State != topology.NodeUnknown {
 		return n.ID
 	}
 	return ""
@@ -165,10 +168,11 @@ func newNodeRecord(n *topology.Node) httpjson.NodeRecord {
 }
 
 func describeMember(n *topology.Node, counts httpjson.ReplicaCounts, c fsm.RaftStatus) httpjson.Node {
-	return httpjson.Node{
-		NodeRecord: newNodeRecord(n), ReplicaCounts: counts, Suffrage: suffrage(c, n.UUID),
-		Leader: n.UUID == c.LeaderUUID, Marks: nodeMarks(n, counts),
+	node := httpjson.Node{NodeRecord: newNodeRecord(n), ReplicaCounts: counts, Suffrage: suffrage(c, n.UUID)}
+	if n.State != topology.NodeUnknown {
+		node.Leader, node.Marks = n.UUID == c.LeaderUUID, nodeMarks(n, counts)
 	}
+	return node
 }
 
 // nodeMarks returns the values of httpjson.Node.Marks for a node.
@@ -196,9 +200,10 @@ func nodeMarks(n *topology.Node, load httpjson.ReplicaCounts) (marks []string) {
 func (h *Handler) serveNodes(w http.ResponseWriter, r *http.Request) error {
 	return h.serveList(w, r, "nodes", func(t *topology.Topology) int { return len(t.Nodes) },
 		func(t *topology.Topology) (string, func() encodedBody) {
-			c := h.node.Consensus()
+			c, hasQuorum := h.node.Consensus(), h.hasLease()
 			// The Raft roles are not part of the topology, so they are part of the cache key.
-			return fmt.Sprint(c.LeaderUUID, c.Voters, c.NonVoters), func() encodedBody {
+			return fmt.Sprint(c.LeaderUUID, c.Voters, c.NonVoters, hasQuorum), func() encodedBody {
+				t := asKnown(t, hasQuorum)
 				loads := nodeLoads(t)
 				return encodeList(t.Nodes, func(n *topology.Node) any { return describeMember(n, loads[n.ID], c) })
 			}
@@ -239,7 +244,8 @@ func (h *Handler) serveHealthDetailed(w http.ResponseWriter, r *http.Request) er
 		"started": h.config.Started.UTC().Format(time.RFC3339),
 		"build":   h.build,
 		"cluster": map[string]any{
-			"id": t.ClusterID, "name": t.Config.ClusterName, "version": t.Version, "leader_id": leaderID(t, c),
+			"id": t.ClusterID, "name": t.Config.ClusterName, "version": t.Version,
+			"leader_id": leaderID(asKnown(t, h.hasLease()), c),
 		},
 		"nodes": members, "partitions": h.countPartitionsByState(t), "consensus": c, "hooks": h.node.Hooks(),
 		"streams": h.feed.streams.open.Load(), "below_min_in_sync": t.BelowMinInSync(),

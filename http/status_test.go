@@ -82,3 +82,82 @@ func TestStatus_SaysWhyANodeHasNoTopology(t *testing.T) {
 	f.noQuorumCause = "waiting for node-2"
 	wantInResponse(t, f, "/status", `"not_ready"`, f.noQuorumCause)
 }
+
+func TestStatus_ListsAgreeThatStatesAreUnknownWithoutAQuorum(t *testing.T) {
+	t.Parallel()
+	f := newPlacedCluster(3, 4)
+	f.commit(fsm.ReportImpairment{Node: "node-2", Incarnation: 1, Impairment: topology.ImpairmentDiskFull})
+	h := newTestHandler(f) // All rounds share its cache, and the version of the topology.
+	for _, hasQuorum := range []bool{true, false, true} {
+		f.lease = func() Lease { return Lease{Valid: hasQuorum} }
+		for path, claims := range map[string][]string{
+			"/status":          {`"active"`, `"leader":true`, `"suspended"`, `"max":4`},
+			"/nodes":           {`"active"`, `"leader":true`, `"suspended"`},
+			"/nodes/node-2":    {`"active"`},
+			"/partitions":      {`"healthy"`},
+			"/health/detailed": {`"leader_id":"node-1"`},
+		} {
+			body := get(h, path).Body.String()
+			for _, claim := range claims {
+				if strings.Contains(body, claim) != hasQuorum || strings.Contains(body, `"unknown"`) == hasQuorum {
+					t.Errorf("%s with quorum %t: want %s only with one, got %.200s", path, hasQuorum, claim, body)
+				}
+			}
+		}
+	}
+}
+
+var (
+	roomsRoute    = topology.Workload{Kind: topology.WorkloadRoute, Name: "rooms"}
+	roomsJob      = topology.Workload{Kind: topology.WorkloadJob, Name: "rooms"}
+	mailSingleton = topology.Workload{Kind: topology.WorkloadSingleton, Name: "mail"}
+)
+
+// workingNode has a route, a job and busy hooks.
+type workingNode struct{ *fakeNode }
+
+// newWorkingNode returns node-1 of three. The other two also declare a singleton.
+func newWorkingNode() workingNode {
+	f := newPlacedCluster(3, 16)
+	for _, n := range f.topo.Nodes {
+		n.Workloads = []topology.Workload{roomsRoute, roomsJob}
+		if n.ID != f.ID() {
+			n.Workloads = append(n.Workloads, mailSingleton)
+		}
+	}
+	f.topo.Singletons = []topology.Singleton{{Name: mailSingleton.Name, Home: 1}}
+	return workingNode{f}
+}
+
+func (workingNode) WorkloadStats() []WorkloadStats {
+	return []WorkloadStats{
+		{Workload: roomsRoute, Requests: map[string]uint64{"local": 90, "invalid": 5, "unavailable": 3, "unknown": 2}},
+		{Workload: roomsJob, Running: 6, Failures: 7},
+	}
+}
+
+func (workingNode) Hooks() fsm.HookStats {
+	return fsm.HookStats{Calls: 40, Failures: 4, Running: 1, Waiting: 1, Unfinished: []fsm.UnfinishedHook{
+		{Partition: "partition-3", Role: "primary", Attempts: 4, Failed: true, Seconds: 12},
+		{Partition: "partition-5", Role: "learner", Attempts: 1, Running: true, Seconds: 2},
+	}}
+}
+
+func TestStatus_ListsTheWorkOfTheClusterWithLocalCounters(t *testing.T) {
+	t.Parallel()
+	n := newWorkingNode()
+	n.commit(crashNode2)
+	h := New(Config{Names: allowedTestHosts, Node: n, Started: time.Now()})
+	want := func(parts ...string) {
+		t.Helper()
+		for _, part := range parts {
+			if body := get(h, "/status").Body.String(); !strings.Contains(body, part) {
+				t.Errorf("got %s, want %s", body, part)
+			}
+		}
+	}
+	want(`[{"kind":"job","name":"rooms","nodes":2,"local":{"running":6,"failures":7}},{"kind":"route"`,
+		`{"kind":"singleton","name":"mail","nodes":1}]`, `"unavailable":3`, `"unfinished":[{"partition":"partition-3"`)
+	n.lease = func() Lease { return Lease{} }
+	want(`{"kind":"job","name":"rooms","local":{"running":6,"failures":7}}`)
+}

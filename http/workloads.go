@@ -1,6 +1,8 @@
 package http
 
 import (
+	"cmp"
+	"maps"
 	"slices"
 
 	"github.com/prometheus/client_golang/prometheus"
@@ -37,6 +39,29 @@ func (s scrape) collectWorkloads(all []WorkloadStats) {
 		s.send(prometheus.CounterValue, "job_failures_total", "Calls of a job or singleton that failed or panicked.",
 			float64(stats.Failures), names, values)
 	}
+}
+
+// describeWorkloads returns the workloads of the nodes that are not known to be down, sorted by kind and name.
+func describeWorkloads(t *topology.Topology, local []WorkloadStats) []httpjson.Workload {
+	counts := make(map[topology.Workload]*httpjson.WorkloadCounts)
+	for _, s := range local {
+		counts[s.Workload] = &httpjson.WorkloadCounts{Requests: s.Requests, Running: s.Running, Failures: s.Failures}
+	}
+	all := make(map[topology.Workload]httpjson.Workload)
+	for _, n := range t.Nodes {
+		for _, w := range n.Workloads {
+			described := httpjson.Workload{Kind: string(w.Kind), Name: w.Name, Nodes: all[w].Nodes, Local: counts[w]}
+			if n.State == topology.NodeActive {
+				described.Nodes++
+			}
+			if n.State != topology.NodeDown {
+				all[w] = described
+			}
+		}
+	}
+	return slices.SortedFunc(maps.Values(all), func(a, b httpjson.Workload) int {
+		return cmp.Or(cmp.Compare(a.Kind, b.Kind), cmp.Compare(a.Name, b.Name))
+	})
 }
 
 // describeSingletons returns the singletons that the active nodes declare, sorted by name.

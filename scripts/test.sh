@@ -228,9 +228,9 @@ step_attack() { ## the threats of docs/security.md, on real processes; needs roo
 	go test -count=1 -timeout 5m -v ./internal/lab/attack -args -node "$PWD/bin/tableserver" | sed '/^=== /d'
 }
 
-step_page() { ## the dashboard in Chromium (SCREENSHOT=docs/dashboard.png updates the manual)
-	mkdir -p bin
-	go test -count=1 -timeout 5m -v -run '^TestPage' ./http -args -screenshot "$PWD/${SCREENSHOT:-bin/dashboard.png}" |
+step_page() { ## the dashboard in Chromium (copy dashboard.png and failover.png from bin/page to update docs)
+	mkdir -p bin/page
+	go test -count=1 -timeout 10m -v -run '^TestPage' ./http -args -screenshots "$PWD/bin/page" |
 		sed '/^=== /d'
 }
 

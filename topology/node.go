@@ -52,7 +52,7 @@ const (
 	// NodeDown means that the registered incarnation has exited or cannot be reached. A node that is down is never a
 	// primary. It keeps its replicas until the planner reassigns them to other nodes.
 	NodeDown
-	// NodeUnknown appears only in the HTTP API of a node that has restarted, until a quorum confirms its topology.
+	// NodeUnknown appears only in the HTTP API of a node whose topology no quorum confirms.
 	NodeUnknown
 )
 

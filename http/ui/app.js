@@ -1,12 +1,13 @@
 // The ClusterKit dashboard. It renders the /events stream, and also requests /timeline and /partitions/key.
-// status.js adds the problems and the load, tables.js the tables, keys.js their data, and failovers.js the failovers.
+// status.js adds the load, problems.js the problems, work.js the routes, jobs and hooks, tables.js the tables, keys.js
+// their data, and failovers.js the failovers.
 // It loads nothing from other origins.
 
 import {
   $, apiFetch, el, formatBytes, formatCount, formatLatency, formatRate, formatTime, isRefusal, plural, sum, tokens,
 } from "./common.js";
 import {awaitedQuorum, failovers, formatStage, refreshFailovers} from "./failovers.js";
-import {describeBalancing, latest, load, pollStatus} from "./status.js";
+import {describeBalancing, latest, load, pollStatus, showStatus} from "./status.js";
 import {stats} from "./tables.js";
 
 const compareNatural = new Intl.Collator(undefined, {numeric: true}).compare;
@@ -35,6 +36,10 @@ let selectedID = ""; // the ID of the selected partition
 const dirty = new Set(); // the IDs of the partitions that changed since the last frame
 let redrawAll = true;
 let drawing = false; // a frame is scheduled
+
+// isKnown reports whether the events describe the cluster as it is now. Events are committed changes, so none tells of
+// a lost quorum. The node's status does, and until that arrives, a Raft leader vouches for them.
+const isKnown = () => !isDisconnected && state.cluster !== null && (latest.hasQuorum ?? Boolean(state.leader));
 
 function slotOf(id) {
   if (!state.slot.has(id)) state.slot.set(id, state.slot.size);
@@ -99,7 +104,7 @@ function onLeader(e) {
   state.leader = e.leader_id;
   state.term = e.term;
   refreshTimeline();
-  draw();
+  redrawWithStats();
 }
 
 let refreshTimer = 0;
@@ -187,6 +192,7 @@ let attempts = 0; // connection attempts since the stream last worked
 let lastDataAt = 0; // when data last arrived
 let lastLiveAt = 0; // when the displayed data was last known to be current
 let staleReason = ""; // why the data is stale, or ""
+let isDisconnected = false; // the node does not respond, or refuses the token
 
 // checkConnection reconnects if necessary and updates the connection indicator. It runs every second
 // and after every event. A browser allows only six connections per host, so a hidden tab closes its
@@ -204,18 +210,22 @@ function checkConnection() {
   if (stream && lastDataAt >= connectStartedAt && now - lastDataAt < heartbeatTimeoutMs) {
     attempts = 0;
     staleReason = state.leader === "" ? "this node has no Raft leader, so no change can be committed" : "";
-    if (!staleReason) lastLiveAt = lastDataAt;
+    if (latest.hasQuorum === false) staleReason = "this node has no quorum";
+    if (!staleReason && state.leader) lastLiveAt = lastDataAt;
+    setDisconnected(false);
   } else if (!$("lock").hidden) {
+    setDisconnected(true);
     staleReason = tokens.get("token") ? "the token is invalid" : "the cluster requires a token";
   } else if (attempts > 1 || now - connectStartedAt > 1500) {
+    setDisconnected(true);
     staleReason = "this node is not responding";
-    if (!lastLiveAt) staleReason += ", or the dashboard is open in more than six windows";
+    staleReason += lastDataAt ? ", so ask another one" : ", or the dashboard is open in more than six windows";
   }
   // A tab that has just become visible keeps its indicator until the node has had time to respond.
   if (staleReason || lastLiveAt >= connectStartedAt || !lastLiveAt) {
     drawIndicator();
   }
-  document.body.classList.toggle("stale", staleReason !== "");
+  document.body.classList.toggle("stale", isDisconnected);
   drawAlert();
   if (paused && stream) {
     stream.abort();
@@ -228,12 +238,19 @@ setInterval(checkConnection, 1000);
 setInterval(refreshTimeline, 10000);
 setInterval(() => refreshFailovers(draw), 10000);
 
+function setDisconnected(value) {
+  if (isDisconnected === value) return;
+  isDisconnected = value;
+  if (isDisconnected) showStatus(null);
+  redrawWithStats();
+}
+
 // drawIndicator shows whether the displayed data is current.
 function drawIndicator() {
   const indicator = $("link");
   if (staleReason) {
     indicator.className = "pill lost";
-    indicator.textContent = lastLiveAt ? `not live since ${formatTime(lastLiveAt)}` : "no response";
+    indicator.textContent = lastLiveAt ? `not live since ${formatTime(lastLiveAt)}` : "not live";
   } else if (lastLiveAt) {
     indicator.className = "pill live";
     indicator.textContent = "live";
@@ -291,7 +308,12 @@ function draw() {
 }
 
 function drawNow() {
-  if (!state.cluster) return;
+  document.body.classList.toggle("unconfirmed", !isKnown());
+  document.body.classList.toggle("no-topology", !state.cluster);
+  if (!state.cluster) {
+    drawUnknownTiles();
+    return;
+  }
   const noReplicas = () => ({primaries: 0, inSync: 0, lagging: 0, copying: 0, offline: 0});
   const replicas = new Map([...state.nodes.keys()].map(id => [id, noReplicas()]));
   const states = {};
@@ -315,7 +337,8 @@ function drawNow() {
   $("version").textContent = state.version;
   $("served").textContent = (state.me ? `seen by ${state.me} · ` : "") + `id ${state.cluster.id.slice(0, 10)}`;
   if (redrawAll) updateHeat();
-  drawTiles(replicas, states);
+  if (isKnown()) drawTiles(replicas, states);
+  else drawUnknownTiles();
   drawNodes(replicas);
   drawGrid();
 }
@@ -328,14 +351,30 @@ function tile({title, value, unit = "", note, severity = ""}) {
 const activeNodes = () => [...state.nodes.values()].filter(n => n.status === "active");
 const isActive = id => state.nodes.get(id)?.status === "active";
 const hasTables = () => stats.tables.length > 0;
+const hasFigures = () => hasTables() && stats.isKnown;
 // An idle cluster without tables shows its placement instead of a load of zero.
 const hasLoad = () => load.summary !== null && (hasTables() || load.summary.requests_per_second > 0);
 const activeWeight = () => sum(activeNodes().map(n => n.weight));
 
+const unknownTile = (title, total) => tile({
+  title, value: "?", unit: total ? `of ${total}` : "", note: "unknown", severity: "dim",
+});
+
+// drawUnknownTiles has one figure at most: for how long this node has lacked a quorum.
+function drawUnknownTiles() {
+  $("tiles").replaceChildren(
+    unknownTile("Nodes active", state.nodes.size),
+    unknownTile("Partitions served", state.partitions.size),
+    unknownTile(hasTables() ? "Data" : "Primaries per node"),
+    unknownTile("Raft leader"),
+    awaitedQuorum() && !isDisconnected ? failoverTile() : unknownTile("Last failover"),
+  );
+}
+
 function drawTiles(replicas, states) {
   const loadTiles = hasTables() ? [dataTile()] : [primariesTile(replicas)];
   // The load includes the requests of tables, so they get a tile of their own only without it, or to show errors.
-  if (hasTables() && (!hasLoad() || tablesTotal("errors_per_second"))) loadTiles.unshift(requestsTile());
+  if (hasFigures() && (!hasLoad() || tablesTotal("errors_per_second"))) loadTiles.unshift(requestsTile());
   if (hasLoad()) loadTiles.unshift(loadTile());
   $("tiles").replaceChildren(nodesTile(), partitionsTile(states), ...loadTiles, leaderTile(), failoverTile());
 }
@@ -367,6 +406,7 @@ function requestsTile() {
 }
 
 function dataTile() {
+  if (!stats.isKnown) return unknownTile("Data");
   return tile({
     title: "Data",
     value: formatBytes(tablesTotal("bytes")),
@@ -391,7 +431,6 @@ function nodesTile() {
 function partitionsTile(states) {
   const title = "Partitions served";
   const total = state.partitions.size;
-  if (awaitedQuorum()) return tile({title, value: "?", unit: `of ${total}`, note: "no quorum", severity: "bad"});
   const tooFew = state.refusing?.too_few_in_sync || 0;
   const served = total - tooFew - (state.refusing?.offline || 0) - (states.unplaced || 0);
   const counts = {...states, tooFew, degraded: tooFew ? 0 : states.degraded};
@@ -450,10 +489,10 @@ function failoverTile() {
   return tile({title, value: formatStage(last, last.served_seconds), note});
 }
 
-// drawAlert says why the page is stale. That is the only fault that the node cannot report itself.
+// drawAlert says why the page is stale, unless the node reports that itself as a problem.
 function drawAlert() {
-  const prefix = staleReason && lastLiveAt ? `Showing the cluster as of ${formatTime(lastLiveAt)}: ` : "";
-  $("alert").hidden = !staleReason;
+  const prefix = isDisconnected ? "The state of the cluster is unknown: " : "";
+  $("alert").hidden = !staleReason || latest.hasQuorum === false;
   if ($("alert").textContent !== prefix + staleReason) $("alert").textContent = prefix + staleReason;
 }
 
@@ -463,7 +502,8 @@ const problemOf = node => node.status === "active" && latest.problems.find(p => 
 function drawNodes(replicas) {
   // In a large cluster, list the nodes that need attention first.
   const rank = node => state.nodes.size > 10 && node.status === "active" && !problemOf(node) ? 1 : 0;
-  const nodes = [...state.nodes.values()].sort((a, b) => rank(a) - rank(b) || compareNatural(a.id, b.id));
+  const asKnown = node => isKnown() ? node : {...node, status: "unknown"};
+  const nodes = [...state.nodes.values()].map(asKnown).sort((a, b) => rank(a) - rank(b) || compareNatural(a.id, b.id));
   $("balancing").textContent = hasLoad() ? describeBalancing(load.summary) : "";
   const barOf = hasLoad() ? loadBars() : replicaBars(replicas);
   const rowOf = node => nodeRow(node, replicas.get(node.id), node.status === "active" ? barOf(node) : "");
@@ -528,12 +568,14 @@ function nodeRow(node, counts, bar) {
   if (node.id === state.me) name.append(el("span", "me", "this node"));
 
   const problem = problemOf(node);
-  let status = [problem ? problem.kind.replaceAll("_", " ") : node.status, ...details?.marks || []].join(", ");
+  const labels = new Set([problem ? problem.kind.replaceAll("_", " ") : node.status, ...details?.marks || []]);
+  let status = [...labels].join(", ");
   if (node.status === "down" && node.down_reason) status = `down (${node.down_reason})`;
+  if (!isKnown()) status = "unknown";
   const statusCell = el("td", "", el("span", "state " + (problem ? "troubled" : node.status), status));
   if (problem) statusCell.title = problem.message;
 
-  const isLeader = node.id === state.leader;
+  const isLeader = isKnown() && node.id === state.leader;
   const suffrage = {voter: "voter", nonvoter: "non-voter"}[details?.suffrage] || "–";
 
   // Link to other nodes only if the browser reached this one at its advertised address. Behind a proxy
@@ -550,8 +592,8 @@ function nodeRow(node, counts, bar) {
     isLeader ? el("td", "", "★ leader") : el("td", "dim", suffrage),
     el("td", "dim", address, " ", el("span", "note", zone, weight)),
     releaseCell(details),
-    el("td", "num", String(counts.primaries)),
-    replicasCell(counts),
+    el("td", "num", isKnown() ? String(counts.primaries) : "?"),
+    isKnown() ? replicasCell(counts) : el("td", "num", "?"),
     diskCell(stats.nodes.get(node.id)),
     el("td", "share", bar),
   );
@@ -576,6 +618,7 @@ function replicasCell({inSync, lagging, copying, offline}) {
 }
 
 function diskCell(reported) {
+  if (!stats.isKnown) return el("td", "num with-tables", "?");
   const cell = el("td", "num with-tables", reported ? formatBytes(reported.disk_bytes) : "–");
   if (!reported) return cell;
   cell.title = [
@@ -596,7 +639,7 @@ const measures = {
     of: id => load.summary?.partition_rates[partitionIndex(id)] || 0,
     format: rate => `${formatRate(rate)}/s`,
   },
-  size: {isKnown: hasTables, of: id => stats.partitions.get(id)?.bytes || 0, format: formatBytes},
+  size: {isKnown: hasFigures, of: id => stats.partitions.get(id)?.bytes || 0, format: formatBytes},
 };
 const heatLevels = 7; // app.css has a colour for each
 let heat = null; // {of, format, top} while the grid is a heat map
@@ -605,8 +648,8 @@ let heat = null; // {of, format, top} while the grid is a heat map
 // hide the differences between the others. An even load has the middle colour.
 function updateHeat() {
   const chosen = measures[$("colouring").elements.colour.value];
-  const measure = chosen?.isKnown() && chosen;
-  $("colouring").hidden = !hasLoad() && !hasTables();
+  const measure = isKnown() && chosen?.isKnown() && chosen;
+  $("colouring").hidden = !hasLoad() && !hasFigures();
   document.body.classList.toggle("has-load", hasLoad());
   document.body.classList.toggle("has-heat", Boolean(measure));
   heat = null;
@@ -682,13 +725,27 @@ function replicaMarker(replica) {
   return setNodeColour(el("i", replica.state), replica.node);
 }
 
+const describeUnknown = p => `The state of ${p.id} is unknown. At version ${state.version}, its primary was ` +
+  `${p.primary_node || "no node"}, and its replicas were on ${p.replicas.map(r => r.node).join(", ") || "no node"}.`;
+
+function drawUnknownCell(cell, p) {
+  cell.className = "p unknown";
+  cell.title = cell.ariaLabel = describeUnknown(p);
+  delete cell.dataset.heat;
+  cell.replaceChildren(el("span", "no", String(partitionIndex(p.id)), el("b", "", "?")), el("span", "reps"));
+}
+
 // drawCell draws partition p in its cell. If flash is set, it animates a change of primary.
 function drawCell(cell, p, flash) {
+  cell.ariaPressed = String(p.id === selectedID);
+  if (!isKnown()) {
+    drawUnknownCell(cell, p);
+    return;
+  }
   setNodeColour(cell, p.primary_node);
   const previousPrimary = cell.dataset.primary;
   cell.dataset.primary = p.primary_node;
   cell.className = "p " + p.state + (cell.classList.contains("fresh") ? " fresh" : "");
-  cell.ariaPressed = String(p.id === selectedID);
   const others = otherReplicas(p);
   const primaryLabel = p.primary_node ? "primary " + p.primary_node + pinNote(p) : "no primary";
   const replicaList = others.map(describeReplica).join(", ");
@@ -749,6 +806,10 @@ function describeLookup(lookup) {
 
 function showDetail(p) {
   if (!p) return;
+  if (!isKnown()) {
+    $("detail").textContent = detailPrefix + describeUnknown(p);
+    return;
+  }
   const bold = text => el("b", "", text);
   const parts = [detailPrefix, bold(p.id), ` is ${p.state}, epoch `, bold(String(p.epoch))];
   parts.push(", primary ", bold(p.primary_node || "none"), pinNote(p));
@@ -811,4 +872,8 @@ $("find").addEventListener("submit", async e => {
 });
 
 checkConnection();
-pollStatus(redrawWithStats);
+pollStatus(() => {
+  if (awaitedQuorum()) refreshFailovers(draw); // Its duration grows without events.
+  if (stream) checkConnection();
+  redrawWithStats();
+});

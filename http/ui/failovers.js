@@ -60,7 +60,9 @@ function failoverRow(f) {
   }
   const stageCell = seconds => el("td", "num", formatStage(f, seconds));
   const lacksReplicas = f.node && f.replicated_seconds === null;
-  const replicated = lacksReplicas ? el("td", "num warn", "not yet") : stageCell(f.replicated_seconds);
+  const replicated = lacksReplicas ?
+    el("td", "num", el("span", "warn if-known", "not yet"), el("span", "dim if-unknown", "?")) :
+    stageCell(f.replicated_seconds);
   return el("tr", "", el("td", "dim", formatTime(f.at)), node, partitions, el("td", "", stageBar(f)),
     stageCell(f.detected_seconds), stageCell(f.committed_seconds), stageCell(f.served_seconds), replicated);
 }

@@ -1,14 +1,16 @@
 // The problems of the cluster, and everything else that events do not contain. This module polls /status.
 
-import {$, apiFetch, el, isRefusal, plural, tokens} from "./common.js";
+import {$, apiFetch, isRefusal, tokens} from "./common.js";
+import {drawProblems} from "./problems.js";
 import {showReport} from "./tables.js";
+import {drawWork} from "./work.js";
 
 const pollIntervalMs = 2000;
 const pollTimeoutMs = 7000;
-const maxProblems = 5;
 
 // latest is what the last response has said.
 export const latest = {
+  hasQuorum: null, // null without a response
   problems: [], // the most severe first
   nodes: new Map(), // by node ID
 };
@@ -24,17 +26,9 @@ export function pollStatus(onChange) {
   const poll = async () => {
     if (polling || document.hidden || !$("lock").hidden) return;
     polling = true;
-    const status = await fetchStatus();
+    const body = await fetchStatus();
     polling = false;
-    load.summary = status?.load ?? null;
-    load.nodes = new Map(load.summary?.nodes.map(n => [n.id, n]));
-    showReport(status?.tables);
-    if (status) {
-      latest.problems = status.problems;
-      latest.nodes = new Map(status.nodes?.map(n => [n.id, n]));
-      drawProblems(status.problems);
-      drawClusterVersion(status);
-    }
+    showStatus(body);
     onChange();
   };
   setInterval(poll, pollIntervalMs);
@@ -42,29 +36,40 @@ export function pollStatus(onChange) {
   poll();
 }
 
-// fetchStatus returns the status, or null. It offers the token for data, because the node names a busy key only to a
-// client that may read it.
+// showStatus shows a response of /status. With null, it withdraws what the last response has said.
+export function showStatus(body) {
+  const status = body?.error ? null : body;
+  latest.problems = body?.error ? [noTopology(body.error)] : status?.problems ?? [];
+  latest.hasQuorum = body && !latest.problems.some(p => p.kind === "no_quorum");
+  load.summary = status?.load ?? null;
+  load.nodes = new Map(load.summary?.nodes.map(n => [n.id, n]));
+  showReport(status?.tables);
+  drawProblems(latest.problems);
+  drawWork(status, latest.hasQuorum);
+  if (status) {
+    latest.nodes = new Map(status.nodes?.map(n => [n.id, n]));
+    drawClusterVersion(status);
+  }
+}
+
+// noTopology presents the error of a node that has no status yet, whose form is "condition: cause", as a problem.
+function noTopology(error) {
+  const [message, ...cause] = error.message.split(": ");
+  return {kind: "no_quorum", severity: "critical", subject: {}, message, advice: cause.join(": ") || "see its log"};
+}
+
+// fetchStatus returns the status, the error of a node without a topology, or null. It offers the token for data,
+// because the node names a busy key only to a client that may read it.
 async function fetchStatus() {
   const fetchWith = token => apiFetch("status", {token, signal: AbortSignal.timeout(pollTimeoutMs)});
   try {
     let response = await fetchWith(tokens.get("dataToken") || tokens.get("token"));
     if (isRefusal(response) && tokens.get("dataToken")) response = await fetchWith(tokens.get("token"));
-    return response.ok ? await response.json() : null;
+    const body = await response.json();
+    return response.ok || body.error.code === "not_ready" ? body : null;
   } catch {
     return null; // app.js reports a node that does not respond.
   }
-}
-
-const severityClasses = {critical: "alert", degraded: "alert mild", warning: "alert advice"};
-
-// drawProblems shows the most severe problems. It keeps unchanged text, which a screen reader would repeat.
-function drawProblems(problems) {
-  const lines = problems.slice(0, maxProblems).map(p => el("p", severityClasses[p.severity],
-    el("b", "", p.message), p.error ? ` (last error: ${p.error})` : "", el("span", "dim", `: ${p.advice}`)));
-  const more = problems.length - lines.length;
-  if (more) lines.push(el("p", "alert advice", `${plural(more, "more problem")}: see clusterkit status`));
-  const text = lines.map(line => line.textContent).join("");
-  if ($("problems").textContent !== text) $("problems").replaceChildren(...lines);
 }
 
 function drawClusterVersion({cluster_version: current, highest_cluster_version: highest}) {

@@ -7,6 +7,7 @@ const historyLength = 30; // the number of rates in a table's chart
 
 // stats is the latest report. Its maps are empty in a cluster without tables.
 export const stats = {
+  isKnown: false,
   tables: [],
   partitions: new Map(), // by partition ID
   nodes: new Map(), // by node ID
@@ -14,11 +15,15 @@ export const stats = {
 
 const rows = new Map(); // by table name. Rows are reused, so that a refresh does not take the focus away.
 
-// showReport updates stats and the list of tables. Without a report, it marks the previous figures as stale.
+// showReport updates stats and the list of tables. Without a report, only the names remain.
 export function showReport(report) {
-  document.body.classList.toggle("stale-stats", !report);
+  stats.isKnown = Boolean(report);
   if (!report) {
-    $("tables-note").textContent = "not current";
+    $("tables-note").textContent = "figures unknown";
+    stats.partitions.clear();
+    stats.nodes.clear();
+    rows.forEach(drawUnknownRow);
+    drawCopies([]);
     return;
   }
   stats.tables = report.tables;
@@ -99,6 +104,13 @@ function drawRow(row, table) {
     el("td", "num", formatLatency(table.p99_seconds)),
     el("td", "", chart(row.history)),
   );
+}
+
+function drawUnknownRow(row) {
+  row.history = [];
+  row.traits.textContent = "";
+  for (const cell of row.element.querySelectorAll(".num")) cell.replaceWith(el("td", "num dim", "?"));
+  row.element.lastChild.replaceChildren();
 }
 
 function formatTTL(seconds) {

@@ -2,6 +2,7 @@ package httpjson
 
 import (
 	"github.com/skshohagmiah/clusterkit/http/api"
+	"github.com/skshohagmiah/clusterkit/internal/control/fsm"
 	"github.com/skshohagmiah/clusterkit/internal/load"
 	"github.com/skshohagmiah/clusterkit/topology"
 )
@@ -28,6 +29,9 @@ type Status struct {
 	Moves      int         `json:"moves"`
 	Pins       []Pin       `json:"pins,omitempty"`
 	Singletons []Singleton `json:"singletons,omitempty"`
+	Workloads  []Workload  `json:"workloads,omitempty"`
+	// Hooks describes only the node that responds. Problems has the failing and slow hooks of all nodes.
+	Hooks fsm.HookStats `json:"hooks"`
 	// Load and Tables are nil while they are unknown, for example without a quorum. Load never names a key.
 	Load   *load.Summary    `json:"load,omitempty"`
 	Tables *api.TableReport `json:"tables,omitempty"`
@@ -58,4 +62,19 @@ type Singleton struct {
 	Partition string `json:"partition"`
 	Epoch     uint64 `json:"epoch"`
 	Node      string `json:"node,omitempty"`
+}
+
+// Workload is a route, job or singleton that a member declares.
+type Workload struct {
+	Kind  string          `json:"kind"`
+	Name  string          `json:"name"`
+	Nodes int             `json:"nodes,omitempty"` // those that declare it, and are known to be active
+	Local *WorkloadCounts `json:"local,omitempty"` // nil if the node that responds does not declare it
+}
+
+// WorkloadCounts has the counters of one node since its start. A route has only Requests, by outcome.
+type WorkloadCounts struct {
+	Requests map[string]uint64 `json:"requests,omitempty"`
+	Running  int               `json:"running"`
+	Failures uint64            `json:"failures"`
 }
