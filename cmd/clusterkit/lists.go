@@ -60,18 +60,8 @@ func (c *partitionsCmd) Run(e *env) error {
 	if list.Partitions == nil {
 		return c.notAPIError(c.Addr.base.JoinPath("partitions"), unexpectedJSON)
 	}
-	// The list has the last committed states, which stay "healthy" after a loss of quorum. The counts do not.
-	var stats struct {
-		States map[topology.PartitionState]int `json:"states"`
-	}
-	if err := c.get(e.ctx, "partitions/stats", nil, &stats); err != nil {
-		return err
-	}
-	if stats.States[topology.StateUnknown] > 0 {
+	if len(list.Partitions) > 0 && list.Partitions[0].State == string(topology.StateUnknown) {
 		safePrintf(e.stderr, "This node has no quorum, so the placement may be out of date: see clusterkit status.\n")
-		for i := range list.Partitions {
-			list.Partitions[i].State = string(topology.StateUnknown)
-		}
 	}
 	if c.wantsJSON() {
 		return printJSON(e.stdout, list)

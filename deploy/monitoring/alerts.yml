@@ -3,20 +3,12 @@
 #
 # The nodes decide what is wrong and how much it matters, and three alerts pass that on. The others cover what no node
 # can tell from its present state: that it is absent, that something has happened, or that a trend will end badly.
+#
+# After a failed scrape, Prometheus may keep a node's old values for five minutes. "unless up == 0" leaves those out.
 groups:
   - name: clusterkit
     interval: 15s
     rules:
-      # The problems that the nodes report, except that one has no quorum while it starts or stops.
-      # After a failed scrape, Prometheus may keep a node's old values for five minutes, so those are left out too.
-      - record: job_kind_name_severity:clusterkit_problems:max
-        expr: |
-          max by (job, kind, name, severity) (
-            clusterkit_problems > 0
-              unless (clusterkit_problems{kind="no_quorum"} and on (job, instance) clusterkit_expects_calls == 0)
-              unless on (job, instance) up == 0
-          )
-
       # 1 if Prometheus reaches a node that has a quorum, and otherwise 0. A dead cluster has no metrics, so the rule
       # remembers it: while its targets are down, and for a day if they have vanished, as deleted pods do.
       - record: job:clusterkit_quorum:bool
@@ -30,6 +22,17 @@ groups:
             clusterkit_build_info
               or (last_over_time(job:clusterkit_quorum:bool[1d]) and on (job) up == 0)
               or max_over_time(job:clusterkit_quorum:bool[1d]) == 1
+          )
+
+      # The problems that the nodes report. Of no_quorum, only the nodes that are cut off remain: one that starts or
+      # stops is no news, and ClusterKitDown covers the case that none has a quorum.
+      - record: job_kind_name_severity:clusterkit_problems:max
+        expr: |
+          max by (job, kind, name, severity) (
+            clusterkit_problems > 0
+              unless (clusterkit_problems{kind="no_quorum"} and on (job, instance) clusterkit_expects_calls == 0)
+              unless on (job) job:clusterkit_quorum:bool == 0
+              unless on (job, instance) up == 0
           )
 
       # The count belongs to the cluster, so this series continues when all nodes get new addresses. A split doubles
@@ -50,14 +53,15 @@ groups:
           description: "Start every node with its data directory. If they run, check the network and the scrapes."
           runbook_url: https://github.com/skshohagmiah/clusterkit/blob/main/docs/alerts.md#clusterkitdown
 
-      # The cluster has been critical for a minute of the last two. "for" would start over whenever a failing role moves
-      # to the next node, or one problem turns into another. If no node has a quorum, ClusterKitDown says so already.
+      # The cluster has been critical or down for a minute of the last two. "for" would start over whenever a failing
+      # role moves to the next node, or one problem turns into another.
       - alert: ClusterKitCritical
         expr: |
           max_over_time(job_kind_name_severity:clusterkit_problems:max{severity="critical"}[1m])
           and on (job) count_over_time((
-            job:clusterkit_quorum:bool == 1
-              and on (job) job_kind_name_severity:clusterkit_problems:max{severity="critical"}
+            group by (job) (
+              job_kind_name_severity:clusterkit_problems:max{severity="critical"} or job:clusterkit_quorum:bool == 0
+            )
           )[2m:15s]) > 4
         labels: {severity: critical}
         annotations: &problem

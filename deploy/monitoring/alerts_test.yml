@@ -50,6 +50,17 @@ tests:
       - {eval_time: 9m, expr: *firing, exp_samples: [{labels: '{alertname="ClusterKitDown"}', value: 1}]}
       - {eval_time: 10m, expr: *firing}
 
+  - name: the quorum returns, but partitions stay offline
+    interval: 1m
+    input_series:
+      - {series: 'clusterkit_build_info{job="kv", instance="a"}', values: '1x200'}
+      - series: 'clusterkit_problems{job="kv", instance="a", kind="no_quorum", severity="critical"}'
+        values: '0x4 1x4 0x9'
+      - {series: 'clusterkit_problems{job="kv", instance="a", kind="offline", severity="critical"}', values: '_x10 1x9'}
+    promql_expr_test:
+      - {eval_time: 9m45s, expr: *firing, exp_samples: [{labels: '{alertname="ClusterKitDown"}', value: 1}]}
+      - {eval_time: 10m, expr: *firing, exp_samples: [{labels: '{alertname="ClusterKitCritical"}', value: 1}]}
+
   - name: the cluster crashes again and again
     interval: 30s
     input_series:

@@ -37,7 +37,7 @@ func downNodes(t *topology.Topology) (problems []public.Problem) {
 	return problems
 }
 
-// suspensionAdvice omits the impairments, which all have the same advice.
+// suspensionAdvice omits the impairments; see writeFaults.
 var suspensionAdvice = map[topology.SuspensionReason]string{
 	topology.SuspendedUnreachable: "open its RaftAddr to all nodes",
 	topology.SuspendedLagging: "check its disk, link, Apply and service port, or raise SlowReplicaThreshold " +
@@ -66,7 +66,7 @@ func suspendedNodes(t *topology.Topology) (problems []public.Problem) {
 		}
 		p := degradedNode(public.ProblemSuspended, n.ID,
 			fmt.Sprintf("is suspended (%s): %s, so primary roles prefer other nodes", s.Reason, s.Detail),
-			cmp.Or(suspensionAdvice[s.Reason], "free disk space, or check the disk, the store and the CPU"))
+			cmp.Or(suspensionAdvice[s.Reason], writeFaults[n.Impairment], "check the disk, the store and the CPU"))
 		p.Subject.Name, p.Error = s.Job, s.Error
 		for _, index := range s.Partitions {
 			p.Subject.Partitions = append(p.Subject.Partitions, topology.PartitionID(index))

@@ -85,8 +85,10 @@ func (m *monitor) scrape(w *world) {
 	s := scrape{samples: make(map[string]string), mayFail: w.load.mayFail.Load(), at: time.Now()}
 	for key, address := range w.addresses.Range {
 		node := key.(*clusterkit.ClusterKit)
-		if node.Err() != nil {
+		select {
+		case <-node.Done():
 			continue
+		default:
 		}
 		response := httptest.NewRecorder()
 		node.Handler().ServeHTTP(response,
