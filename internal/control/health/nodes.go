@@ -161,7 +161,10 @@ func serviceProblems(t *topology.Topology, seen Observations) (problems []public
 
 // harmsCalls reports whether calls fail because of a record, or may get wrong results. That makes it critical.
 func harmsCalls(t *topology.Topology, s topology.ServiceProblem) bool {
-	switch s.Kind {
+	if s.Partition >= len(t.Partitions) {
+		return false
+	}
+	switch first := t.Partitions[s.Partition]; s.Kind {
 	case public.ProblemDisconnected, public.ProblemForwardsFailing, public.ProblemReplicationFailing,
 		public.ProblemMachineBlocked:
 		return true
@@ -171,17 +174,13 @@ func harmsCalls(t *topology.Topology, s topology.ServiceProblem) bool {
 			return r != nil && r.MachineStopped && p.NoIntactReplica()
 		})
 	case public.ProblemMachineDiffers: // A replica that is known to be wrong has stopped, and answers no call.
-		return slices.ContainsFunc(t.Partitions, func(p *topology.Partition) bool {
-			r := p.Replica(s.Node)
-			return p.Index == s.Partition && r != nil && !r.MachineStopped
-		})
+		r := first.Replica(s.Node)
+		return r != nil && !r.MachineStopped
 	case public.ProblemHookSlow, public.ProblemHookFailing: // Calls wait only for the current role of a primary.
-		return slices.ContainsFunc(t.Partitions, func(p *topology.Partition) bool {
-			return p.Index == s.Partition && p.Primary == s.Node &&
-				s.Workload == topology.HookFor(t.Assignment(t.Node(s.Node), p).Role)
-		})
+		return first.Primary == s.Node && s.Workload == topology.HookFor(t.Assignment(t.Node(s.Node), first).Role)
+	default:
+		return false
 	}
-	return false
 }
 
 // Describe explains a record of failing work. Only [Of] can tell whether it is critical.
