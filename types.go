@@ -238,4 +238,5 @@ const (
 //   - Message string: what is wrong.
 //   - Advice string: what to do about it.
 //   - Error string: the application's last error, or "". It may contain secrets.
+//   - Incident topology.Incident: links the problem to its causes or its consequences.
 type Problem = topology.Problem
