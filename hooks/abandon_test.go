@@ -202,3 +202,35 @@ func (cluster *fakeCluster) replicaStates() map[topology.ReplicaState]int {
 	}
 	return out
 }
+
+func TestAbandon_ListsTheCopyUntilItSucceeds(t *testing.T) {
+	t.Parallel()
+	bubble.Test(t, func(t *testing.T) {
+		cluster := newFakeCluster(t, 1, "a", "b")
+		cluster.commit(fsm.Place{Partition: 0, Replicas: []string{"a", "b"}})
+		d := hooks.New(cluster.config("b", 1))
+		d.OnTransition(func(_ context.Context, tr hooks.Transition) error {
+			if tr.After == topology.RoleLearner && tr.Attempt <= 4 {
+				return errors.New("disk full")
+			}
+			time.Sleep(2 * time.Second)
+			return nil
+		})
+		defer startDispatcher(t, d)()
+		advance(time.Minute)
+		want := fsm.UnfinishedHook{Partition: "partition-0", Role: "learner", Attempts: 4, Failed: true, Seconds: 60}
+		if got := d.Stats().Unfinished; len(got) != 1 || got[0] != want {
+			t.Errorf("while the replica is out: got %+v, want %+v", got, want)
+		}
+		cluster.commit(fsm.ResetReplica{Partition: 0, Node: "b"})
+		advance(time.Second)
+		want.Attempts, want.Running, want.Seconds = 5, true, 61
+		if got := d.Stats().Unfinished; len(got) != 1 || got[0] != want {
+			t.Errorf("in its next turn: got %+v, want %+v", got, want)
+		}
+		advance(time.Minute)
+		if got := d.Stats().Unfinished; len(got) > 0 {
+			t.Errorf("got %+v after the copy has succeeded", got)
+		}
+	})
+}

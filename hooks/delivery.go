@@ -49,6 +49,7 @@ type delivery struct {
 	failedRole   topology.Role // the role against which their failures count
 	refusedAt    time.Time     // when excuseRefusal last applied, or zero
 	failedCopies int           // consecutive failures; it spans sessions, so that a retry gets one attempt
+	copySince    time.Time     // pendingSince at the first of those failures; zero once the copy succeeds or ends
 
 	// current is the assignment being delivered. The fields after it describe the progress of that
 	// delivery, and setCurrent resets them.
@@ -92,6 +93,9 @@ func (progress *delivery) markDelivered(assignment topology.Assignment) {
 	progress.mayBePrimary = assignment.Role == topology.RolePrimary
 	progress.attempts = 0
 	progress.pendingSince = time.Time{}
+	if assignment.Role != topology.RoleOut {
+		progress.copySince = time.Time{}
+	}
 }
 
 // beginAttempt records that the hooks are about to be called, and completes the job's Transition.

@@ -137,13 +137,22 @@ func (d *Dispatcher) unfinishedHooks() []fsm.UnfinishedHook {
 	var failed, running []fsm.UnfinishedHook
 	now := time.Now()
 	for index, progress := range d.deliveries {
-		if progress.pendingSince.IsZero() || progress.attempts == 0 || len(d.transitionHooks)+len(d.changeHooks) == 0 {
+		hasBegun, copyFails := !progress.pendingSince.IsZero() && progress.attempts > 0, !progress.copySince.IsZero()
+		if (!hasBegun && !copyFails) || len(d.transitionHooks)+len(d.changeHooks) == 0 {
 			continue
 		}
 		hook := fsm.UnfinishedHook{
 			Partition: topology.PartitionID(index), Role: string(progress.current.Role), Attempts: progress.attempts,
-			Running: progress.state == stateRunning, Failed: progress.failedRole != "",
+			Running: hasBegun && progress.state == stateRunning, Failed: progress.failedRole != "",
 			Seconds: now.Sub(progress.pendingSince).Seconds(),
+		}
+		// Between the turns of a failing copy, the role is out, and delivering that resets the other fields.
+		if copyFails && (!hasBegun || progress.current.Role == topology.RoleLearner) {
+			hook.Role, hook.Failed = string(topology.RoleLearner), true
+			hook.Attempts, hook.Seconds = progress.failedCopies, now.Sub(progress.copySince).Seconds()
+			if hook.Running && progress.copyError == "" {
+				hook.Attempts++
+			}
 		}
 		if hook.Failed {
 			failed = append(failed, hook)

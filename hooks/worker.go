@@ -124,7 +124,7 @@ func (d *Dispatcher) planJob(j *job, progress *delivery) {
 	j.assignment = d.latestAssignment(p)
 	progress.setCurrent(j.assignment)
 	if own := p.Replica(self); own == nil || !own.NeedsCopy() || p.Primary == "" || !t.Active(self) {
-		progress.failedCopies = 0 // The next copy gets all its attempts.
+		progress.failedCopies, progress.copySince = 0, time.Time{} // The next copy gets all its attempts.
 	}
 	j.transitionHooks, j.changeHooks = applicableHooks(j.assignment,
 		d.transitionHooks[progress.transitionsDone:], d.changeHooks[progress.changesDone:])
@@ -213,6 +213,7 @@ func (d *Dispatcher) finishJob(progress *delivery, j job, result jobResult) (kee
 		}
 		progress.recordFailure(errorText)
 		if j.assignment.Role == topology.RoleLearner && !result.canceled {
+			progress.copySince = cmp.Or(progress.copySince, progress.pendingSince)
 			if progress.failedCopies++; progress.failedCopies >= quickCopyAttempts {
 				progress.copyError = errorText
 				d.stats.Abandoned++

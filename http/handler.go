@@ -125,8 +125,8 @@ func (h *Handler) readRoutes() []route {
 		{"/nodes/{id}", h.nodeEndpoint(h.describeNode), nil},
 		{"/nodes/{id}/drain", h.nodeEndpoint(drainProgress), nil},
 		{"/nodes/{id}/safe-to-stop", h.nodeEndpoint(h.safeToStop), nil},
-		{"/settings", topologyEndpoint(h, effectiveSettings), nil},
-		{"/rebalance", topologyEndpoint(h, h.describeRebalance), nil},
+		{"/settings", h.serveSettings, nil},
+		{"/rebalance", h.serveRebalance, nil},
 		{"/tables", h.serveTables, nil},
 		{tablePath, h.serveTable, nil},
 		{"/data", h.serveData, []string{"key"}},
@@ -364,17 +364,6 @@ func (h *Handler) bootstrappedTopology() (*topology.Topology, error) {
 		return nil, codeNotReady.errorf("this node has not learned the topology yet: it is starting or joining")
 	}
 	return t, nil
-}
-
-// topologyEndpoint returns an endpoint that responds with describe's result for the current topology.
-func topologyEndpoint[T any](h *Handler, describe func(*topology.Topology) T) endpoint {
-	return func(w http.ResponseWriter, _ *http.Request) error {
-		t, err := h.bootstrappedTopology()
-		if err != nil {
-			return err
-		}
-		return writeOK(w, describe(t))
-	}
 }
 
 // uptime returns the time since the node was created.

@@ -71,9 +71,13 @@ func (h *Handler) safeToStop(_ *topology.Topology, n *topology.Node) any {
 // orEmpty returns a non-nil copy of list, so that an empty list encodes as [] instead of null.
 func orEmpty[T any](list []T) []T { return append([]T{}, list...) }
 
-// effectiveSettings returns the response to GET /settings: the cluster settings currently in effect.
-func effectiveSettings(t *topology.Topology) api.SettingsDocument {
-	return api.NewSettingsDocument(t.EffectiveSettings())
+// serveSettings serves GET /settings: the cluster settings currently in effect.
+func (h *Handler) serveSettings(w http.ResponseWriter, _ *http.Request) error {
+	t, err := h.bootstrappedTopology()
+	if err != nil {
+		return err
+	}
+	return writeOK(w, api.NewSettingsDocument(t.EffectiveSettings()))
 }
 
 // rebalanceJSON is the response to GET /rebalance.
@@ -110,10 +114,28 @@ type rebalanceRunJSON struct {
 type replicaErrorJSON struct {
 	Partition string `json:"partition"`
 	Node      string `json:"node"`
-	Problem   string `json:"problem"`
+	Problem   string `json:"problem,omitempty"`
 }
 
-// describeRebalance returns the response to GET /rebalance.
+func (h *Handler) serveRebalance(w http.ResponseWriter, r *http.Request) error {
+	t, err := h.bootstrappedTopology()
+	if err != nil {
+		return err
+	}
+	return writeOK(w, h.describeRebalance(t).redactedFor(r))
+}
+
+// redactedFor removes the errors of the copies, unless the client of r may read them.
+func (b rebalanceJSON) redactedFor(r *http.Request) rebalanceJSON {
+	if !mayReadErrors(r) {
+		for i := range b.InError {
+			b.InError[i].Problem = ""
+		}
+	}
+	return b
+}
+
+// describeRebalance returns the response to GET /rebalance for an operator.
 func (h *Handler) describeRebalance(t *topology.Topology) rebalanceJSON {
 	out := rebalanceJSON{
 		Version: t.Version, Moves: []httpjson.PlannedMove{}, InError: []replicaErrorJSON{},

@@ -322,6 +322,7 @@ paths:
   /rebalance:
     get:
       summary: The pause state, the latest rebalance, moves in flight, pins and replicas whose copies keep failing
+      description: Only an operator gets the `problem` of each of `replicas_in_error`, here and in /health/detailed.
       responses:
         "200": {description: The rebalance status, content: {application/json: {}}}
         "404": {$ref: "#/components/responses/Error"}
@@ -1316,7 +1317,9 @@ components:
         oldest_seconds: {type: number, description: The age of the oldest role change that the hooks have not handled}
         unfinished:
           type: array
-          description: At most ten partitions whose hooks have failed or are running. The failed ones come first.
+          description: >-
+            At most ten partitions whose hooks for this node's own role have failed or are running. The failed ones
+            come first. A failed copy stays listed while it waits for its next turn.
           items:
             type: object
             properties:

@@ -100,3 +100,49 @@ func TestPage_SaysWhyANodeHasNoTopology(t *testing.T) {
 	page.await(shows("#problems", f.noQuorumCause) + " && " + shows("#link", "not live"))
 	page.await(shows("#tiles", "Nodes active ? unknown Partitions served ? unknown"))
 }
+
+func TestPage_ShowsAFailedCopy(t *testing.T) {
+	browser := newChromium(t)
+	f := newPlacedCluster(3, 16)
+	f.failCopy("disk full")
+	pageURL, _ := serveDashboard(t, newTestHandler(f))
+	t.Run("among the hooks", func(t *testing.T) {
+		page := browser.open(pageURL)
+		page.t = t
+		page.await(shows("#hook-faults", "node-4 has failed to copy partition-0"))
+	})
+	t.Run("in the grid", func(t *testing.T) {
+		page := browser.open(pageURL)
+		page.t = t
+		page.await(counts("#grid i.out", 1))
+		page.saveScreenshot("failed-copy")
+		fill := page.eval(`getComputedStyle(document.querySelector("#grid i.out")).backgroundColor`)
+		if fill != "rgba(0, 0, 0, 0)" {
+			t.Errorf("a replica that is out is filled with %s, like one in sync", fill)
+		}
+	})
+}
+
+// notifiedNode has running hooks that change none of its own roles.
+type notifiedNode struct{ *fakeNode }
+
+func (notifiedNode) Hooks() fsm.HookStats { return fsm.HookStats{Calls: 1, Running: 8} }
+
+func TestPage_SaysWhichHooksItOmits(t *testing.T) {
+	browser := newChromium(t)
+	pageURL, _ := serveDashboard(t, New(Config{Node: notifiedNode{newPlacedCluster(3, 16)}, Started: time.Now()}))
+	page := browser.open(pageURL)
+	page.await(shows("#hook-counts", "8 running (8 not listed)") + " && " + shows("#hook-faults", "a copy that hangs"))
+}
+
+func TestPage_SaysThatProblemsAreUnknownWithoutAStatus(t *testing.T) {
+	browser := newChromium(t)
+	pageURL, _ := serveDashboard(t, newTestHandler(newPlacedCluster(3, 16)))
+	page := browser.open(pageURL)
+	page.awaitHealthy()
+	page.eval(`(window.realFetch = fetch,
+		window.fetch = (url, init) => realFetch(String(url).replace("status", "nowhere"), init), true)`)
+	page.await(counts("#alert:not([hidden])", 1) + " && " + shows("#alert", "problems of the cluster are unknown"))
+	page.eval(`(window.fetch = realFetch, true)`)
+	page.awaitHealthy()
+}

@@ -93,10 +93,16 @@ func (h *Handler) describeCluster(t *topology.Topology) httpjson.Status {
 	return status
 }
 
-// redactErrors removes the application's errors unless the client of r is an operator, and reports whether it has
-// removed any. Reads are public by default, and such an error may contain a password.
+// mayReadErrors reports whether the client of r gets the application's errors. Only an operator does, because reads
+// are public by default, and such an error may contain a password.
+func mayReadErrors(r *http.Request) bool {
+	client := access.FromContext(r.Context())
+	return client != nil && client.CanOperate()
+}
+
+// redactErrors removes the errors that the client of r may not read, and reports whether it has removed any.
 func redactErrors(problems []public.Problem, r *http.Request) (redacted bool) {
-	if client := access.FromContext(r.Context()); client != nil && client.CanOperate() {
+	if mayReadErrors(r) {
 		return false
 	}
 	for i := range problems {
@@ -249,7 +255,7 @@ func (h *Handler) serveHealthDetailed(w http.ResponseWriter, r *http.Request) er
 		},
 		"nodes": members, "partitions": h.countPartitionsByState(t), "consensus": c, "hooks": h.node.Hooks(),
 		"streams": h.feed.streams.open.Load(), "below_min_in_sync": t.BelowMinInSync(),
-		"rebalance": h.describeRebalance(t), "lease": h.node.Lease(), "problems": report.Problems,
+		"rebalance": h.describeRebalance(t).redactedFor(r), "lease": h.node.Lease(), "problems": report.Problems,
 	}
 	switch {
 	case report.Has(public.ProblemNoQuorum):

@@ -4,6 +4,8 @@ import (
 	"context"
 	"encoding/json"
 	"net/http"
+	"net/http/httptest"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -160,4 +162,58 @@ func TestStatus_ListsTheWorkOfTheClusterWithLocalCounters(t *testing.T) {
 		`{"kind":"singleton","name":"mail","nodes":1}]`, `"unavailable":3`, `"unfinished":[{"partition":"partition-3"`)
 	n.lease = func() Lease { return Lease{} }
 	want(`{"kind":"job","name":"rooms","local":{"running":6,"failures":7}}`)
+}
+
+// failCopy adds node-4, whose copy of partition-0 fails with the given error.
+func (f *fakeNode) failCopy(errorText string) {
+	f.commit(registerNode(4))
+	p := f.topo.Partitions[0]
+	p.Replicas = append(p.Replicas, topology.Replica{Node: "node-4", State: topology.ReplicaOut, Problem: errorText})
+}
+
+func TestReads_ShowApplicationErrorsOnlyToOperators(t *testing.T) {
+	t.Parallel()
+	bubble.Test(t, func(t *testing.T) {
+		f := newPlacedCluster(3, 4)
+		f.Operator = &recordingOperator{}
+		f.commit(fsm.ReportProblems{Node: "node-1", Incarnation: 1, Problems: []topology.ServiceProblem{
+			{Kind: topology.ProblemJobFailing, Node: "node-1", Workload: roomsJob, Error: "canary"},
+			{Kind: topology.ProblemHookFailing, Node: "node-1", Workload: topology.HookFor("primary"), Error: "canary"},
+			{Kind: topology.ProblemMachineStopped, Node: "node-1", Machine: "ledger", Error: "canary"},
+		}})
+		f.failCopy("canary")
+		f.topo.Node("node-1").Suspension = topology.Suspension{
+			Phase: topology.PhaseFailing, Reason: topology.SuspendedJob, Job: roomsJob.Name, Error: "canary",
+		}
+		h := New(Config{Names: allowedTestHosts, Node: f, Started: time.Now(), Access: Access{Policy: rolePolicy()}})
+		defer h.Close()
+		paths, _ := listEndpoints(h)
+		for _, key := range "abcdefgh" {
+			paths = append(paths, "/partitions/key?key="+string(key))
+		}
+		for _, token := range []string{"ops", "", "wrong", "writer"} { // The operator fills the caches.
+			var got, want []string
+			for _, path := range paths {
+				ctx, cancel := context.WithTimeout(t.Context(), time.Minute) // It ends the stream of /events.
+				r, w := httptest.NewRequestWithContext(ctx, http.MethodGet, path, nil), httptest.NewRecorder()
+				if token != "" {
+					r.Header.Set("Authorization", "Bearer "+token)
+				}
+				h.ServeHTTP(w, r)
+				cancel()
+				if w.Code == http.StatusTooManyRequests || w.Code == http.StatusInternalServerError {
+					t.Errorf("token %q, %s: got %d %s", token, path, w.Code, w.Body)
+				}
+				if strings.Contains(w.Body.String(), "canary") {
+					got = append(got, path)
+				}
+			}
+			if token == "ops" {
+				want = []string{"/rebalance", "/status", "/health/detailed"}
+			}
+			if !slices.Equal(got, want) {
+				t.Errorf("the token %q reads errors in %v, want %v", token, got, want)
+			}
+		}
+	})
 }

@@ -40,7 +40,7 @@ func (h *Handler) serveTable(w http.ResponseWriter, r *http.Request) error {
 	if err != nil {
 		return err
 	}
-	if !access.FromContext(r.Context()).CanOperate() {
+	if !mayReadErrors(r) {
 		for i := range description.Replicas {
 			description.Replicas[i].Problem = "" // An application's error may quote any key or command.
 		}

@@ -39,7 +39,7 @@ func startFakeNode(t *testing.T, overrides map[string]http.HandlerFunc) string {
 		mux.HandleFunc(path, h)
 	}
 	for path, file := range map[string]string{
-		"/cluster": "cluster", "/status": "status", "/partitions/key": "partitions_key",
+		"/cluster": "cluster", "/status": "status", "/partitions/key": "partitions_key", "/partitions": "partitions",
 	} {
 		if overrides[path] != nil {
 			continue

@@ -15,6 +15,7 @@ import (
 
 	"github.com/skshohagmiah/clusterkit/http/api"
 	"github.com/skshohagmiah/clusterkit/internal/util/fsutil"
+	"github.com/skshohagmiah/clusterkit/topology"
 )
 
 // maxParallelNodes limits how many nodes debug asks at a time, and so how many topologies it holds in memory.
@@ -36,7 +37,8 @@ The archive has no tokens, keys, values, custom data or errors of your program. 
 file paths, and the names of nodes, tables, routes, jobs and functions.
 
 The command finds the other nodes in the topology. It sends them the token only if --addr is in the topology too,
-because behind a tunnel or a proxy their addresses may belong to other servers. Otherwise, list them in --nodes.
+because behind a tunnel or a proxy their addresses may belong to other servers. For the same reason, it sends none to a
+member that is down. List such nodes in --nodes if you trust their addresses.
 
 Example:
 
@@ -139,7 +141,8 @@ func (c *debugCmd) namedNodes() (nodes []*debugNode) {
 }
 
 // otherMembers returns the members in the topology of guide that have not been asked. They get the token only where
-// a batchClient would send it too.
+// a batchClient would send it too, and only while they are active: any process can take the port of a dead member,
+// and claim its ID.
 func otherMembers(guide *debugNode, asked []*debugNode) (nodes []*debugNode) {
 	isDirect := slices.ContainsFunc(guide.cluster.Nodes, guide.client.Addr.isAdvertisedBy)
 	for _, member := range guide.cluster.Nodes {
@@ -151,8 +154,9 @@ func otherMembers(guide *debugNode, asked []*debugNode) (nodes []*debugNode) {
 		n.client.Addr.base = &url.URL{Scheme: guide.client.Addr.base.Scheme, Host: canonicalHost(member.IP)}
 		if !isDirect {
 			n.client.Addr.base.Scheme, n.client.Addr.schemeOmitted = "http", true // --ca decides, and not a proxy.
-			n.isTokenWithheld = n.client.Token != "" || n.client.TokenFile != ""
-			n.client = n.client.withoutToken()
+			n.withholdToken("--addr is not in the topology")
+		} else if member.Status != topology.NodeActive.String() {
+			n.withholdToken("its status is " + member.Status)
 		}
 		nodes = append(nodes, n)
 	}
@@ -162,6 +166,12 @@ func otherMembers(guide *debugNode, asked []*debugNode) (nodes []*debugNode) {
 // is reports whether n is the member. A node that has not responded is known only by its address.
 func (n *debugNode) is(member api.NodeDocument) bool {
 	return n.id == member.ID || (n.id == "" && n.client.Addr.isAdvertisedBy(member))
+}
+
+func (n *debugNode) withholdToken(reason string) {
+	if n.client.Token != "" || n.client.TokenFile != "" {
+		n.client, n.whyNoToken = n.client.withoutToken(), reason
+	}
 }
 
 func (a apiClient) withoutToken() apiClient {

@@ -42,8 +42,8 @@ type debugNode struct {
 	client apiClient
 	// id is "" for an address from the command line, until the node has responded.
 	id string
-	// isTokenWithheld means that the user has a token, but client does not.
-	isTokenWithheld bool
+	// whyNoToken is set if the user has a token, but client does not.
+	whyNoToken string
 	// cluster has the ID and the members in the node's topology, if it has one.
 	cluster api.ClusterDocument
 
@@ -195,8 +195,8 @@ func (n *debugNode) printOutcome(out io.Writer) {
 		text := err.Error()
 		if unreachable, ok := errors.AsType[*unreachableError](err); ok {
 			text = fmt.Sprintf("no response from %s (%v)", host, unreachable.cause) // --addr is not at fault.
-		} else if n.isTokenWithheld && hasErrorCode(err, "unauthorized") {
-			text = "it got no token, because --addr is not in the topology: add --nodes " + host
+		} else if n.whyNoToken != "" && hasErrorCode(err, "unauthorized") {
+			text = "it got no token, because " + n.whyNoToken + ": add --nodes " + host
 		}
 		filesByError[text] = append(filesByError[text], file)
 	}

@@ -23,14 +23,14 @@ var (
 		cluster config hash_config partition_map partitions partition_states nodes primaries replicas move moves
 		position pins singletons problems subject load busiest_partitions partition_rates limit tables copies
 		unreachable failovers build checks consensus hooks lease rebalance pause replicas_in_error
-		workloads local requests incident
+		workloads local requests incident unfinished
 
 		id name cluster_id cluster_name node node_id uuid zone leader_id voters non_voters partition machine from to
 		primary primary_node replica_nodes learner_nodes out_nodes lagging_nodes old_primary new_primary measured_by
 		declared_by ip raft_addr gossip_addr leader_raft_addr
 
 		status state kind severity suffrage marks down_reason pin stage reason cause trigger evidence origin bound text
-		conflicts warning algorithm encoding format codec balance_by balanced_by
+		role conflicts warning algorithm encoding format codec balance_by balanced_by
 		release version revision go platform at since started`)
 
 	// publicProblems are the kinds of problems whose message and advice have only such texts. In contrast, "paused"

@@ -203,6 +203,30 @@ func TestDebug_HoldsNoSecretsOrData(t *testing.T) {
 	})
 }
 
+func TestDebug_ListsFailingHooksWithoutTheirErrors(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		var isBroken atomic.Bool
+		c := clustertest.NewCluster(t, 3, func(node *clusterkit.ClusterKit) any {
+			node.OnTransition(func(context.Context, clusterkit.Transition) error {
+				if isBroken.Load() {
+					return errors.New("canary-error")
+				}
+				return nil
+			})
+			return nil
+		})
+		isBroken.Store(true)
+		defer isBroken.Store(false)
+		c.Kill(2)
+		client := simulatedClient(t, c)
+		awaitOutput(t, &statusCmd{apiClient: client}, "times on node-0")
+		files, _ := unpack(t, outputOf(t, &debugCmd{apiClient: client, File: "-", Timeout: time.Minute}))
+		wantContains(t, "the status", files["1-node-0/status.json"], `"unfinished": [`, `"failed": true`)
+		wantOnlyKnownOmissions(t, files)
+		wantNoCanary(t, files)
+	})
+}
+
 func keepBusy(ctx context.Context, node *clusterkit.ClusterKit, key string) {
 	for ticks := time.Tick(time.Second); ctx.Err() == nil; {
 		select {
@@ -367,7 +391,7 @@ func TestDebug_FindsTheNodesBehindAPathPrefix(t *testing.T) {
 
 // startDebugSource starts a fake node whose topology has the node "peer". self is the address that it advertises,
 // or "" for its own.
-func startDebugSource(t *testing.T, self, peer string) string {
+func startDebugSource(t *testing.T, self, peer, peerStatus string) string {
 	t.Helper()
 	const id = "node.1 " // not safe as a file name
 	return startFakeNode(t, map[string]http.HandlerFunc{
@@ -375,8 +399,9 @@ func startDebugSource(t *testing.T, self, peer string) string {
 			"problems":[{"kind":"new","message":"canary"}]}`),
 		"/metrics": respondWith(200, "text/plain", "canary_total 1\n"+`clusterkit_up{new="\",canary",node="a"} 1`),
 		"/cluster": func(w http.ResponseWriter, r *http.Request) {
-			const format = `{"format":1,"cluster":{"id":"c","nodes":[{"id":%q,"ip":%q},{"id":"peer","ip":%q}]}}`
-			respondWithJSON(fmt.Sprintf(format, id, cmp.Or(self, r.Host), peer))(w, r)
+			const format = `{"format":1,"cluster":{"id":"c",
+				"nodes":[{"id":%q,"ip":%q},{"id":"peer","ip":%q,"status":%q}]}}`
+			respondWithJSON(fmt.Sprintf(format, id, cmp.Or(self, r.Host), peer, peerStatus))(w, r)
 		},
 	})
 }
@@ -385,14 +410,18 @@ func TestDebug_SendsTheTokenOnlyToTrustedAddresses(t *testing.T) {
 	t.Parallel()
 	for name, tc := range map[string]struct {
 		advertised, peerID string
+		status             string
 		isNamed, getsToken bool
 		want               string
 	}{
-		"a member":          {"", "peer", false, true, "rejected Bearer " + debugToken},
-		"another node":      {"", "other", false, false, "another node responds"},
-		"another server":    {"", "", false, false, "peer: lacks everything"},
-		"behind a tunnel":   {"127.0.0.1:1", "peer", false, false, "add --nodes"},
-		"named by the user": {"127.0.0.1:1", "peer", true, true, "rejected Bearer " + debugToken},
+		"a member":          {"", "peer", "active", false, true, "rejected Bearer " + debugToken},
+		"a down member":     {"", "peer", "down", false, false, "its status is down: add --nodes"},
+		"perhaps down":      {"", "peer", "unknown", false, false, "its status is unknown: add --nodes"},
+		"down, but named":   {"", "peer", "down", true, true, "rejected Bearer " + debugToken},
+		"another node":      {"", "other", "active", false, false, "another node responds"},
+		"another server":    {"", "", "active", false, false, "peer: lacks everything"},
+		"behind a tunnel":   {"127.0.0.1:1", "peer", "active", false, false, "add --nodes"},
+		"named by the user": {"127.0.0.1:1", "peer", "active", true, true, "rejected Bearer " + debugToken},
 	} {
 		var gotToken atomic.Bool
 		server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
@@ -407,7 +436,7 @@ func TestDebug_SendsTheTokenOnlyToTrustedAddresses(t *testing.T) {
 		}))
 		t.Cleanup(server.Close)
 		peer := server.Listener.Addr().String()
-		args := []string{"--addr", startDebugSource(t, tc.advertised, peer), "--token", debugToken}
+		args := []string{"--addr", startDebugSource(t, tc.advertised, peer, tc.status), "--token", debugToken}
 		if tc.isNamed {
 			args = append(args, "--nodes", peer+","+peer)
 		}
@@ -427,7 +456,7 @@ func TestDebug_LeavesNoFileWhenInterrupted(t *testing.T) {
 	defer cancel()
 	interrupt := func(http.ResponseWriter, *http.Request) { cancel() }
 	peer := startFakeNode(t, map[string]http.HandlerFunc{"/health": interrupt})
-	wantNoArchive(ctx, t, "unfinished", "--addr", startDebugSource(t, "", peer))
+	wantNoArchive(ctx, t, "unfinished", "--addr", startDebugSource(t, "", peer, "active"))
 }
 
 func TestDebug_DoesNotMixTheNodesOfALoadBalancer(t *testing.T) {

@@ -7,7 +7,7 @@ import (
 	"text/tabwriter"
 
 	"github.com/skshohagmiah/clusterkit/http/api"
-	"github.com/skshohagmiah/clusterkit/internal/control/topology"
+	"github.com/skshohagmiah/clusterkit/topology"
 )
 
 // keyCmd shows the partition and the nodes that own a key.
@@ -47,11 +47,31 @@ func (c *keyCmd) Run(e *env) error {
 	if k.Partition.ID == "" {
 		return c.notAPIError(c.Addr.base.JoinPath("partitions/key"), unexpectedJSON)
 	}
+	// The lookup keeps the last known states, because clients route by them. The list does not.
+	var list partitionList
+	if err := c.get(e.ctx, "partitions", pageFlags{Limit: 1}.query(), &list); err != nil {
+		return err
+	}
+	if list.lacksQuorum() {
+		safePrintf(e.stderr, noQuorumWarning)
+		k.markUnknown()
+	}
 	if c.wantsJSON() {
 		return printJSON(e.stdout, k)
 	}
 	printKey(e.stdout, k)
 	return nil
+}
+
+// markUnknown withdraws the states of the partition and its nodes, and keeps the placement.
+func (k *keyJSON) markUnknown() {
+	k.Partition.State = string(topology.StateUnknown)
+	if k.Primary != nil {
+		k.Primary.Status = topology.NodeUnknown.String()
+	}
+	for i := range k.Replicas {
+		k.Replicas[i].Status, k.Replicas[i].Failed = topology.NodeUnknown.String(), false
+	}
 }
 
 func printKey(out io.Writer, k keyJSON) {

@@ -42,6 +42,13 @@ type partitionList struct {
 	Partitions []httpjson.Partition `json:"partitions"`
 }
 
+// lacksQuorum reports whether the node had no quorum. Every state is then unknown.
+func (l partitionList) lacksQuorum() bool {
+	return len(l.Partitions) > 0 && l.Partitions[0].State == string(topology.StateUnknown)
+}
+
+const noQuorumWarning = "This node has no quorum, so the placement may be out of date: see clusterkit status.\n"
+
 // Help implements kong.HelpProvider.
 func (*partitionsCmd) Help() string {
 	return `Prints one line for each partition. A replica is in sync unless a state follows its name. A node without a quorum shows the last placement that it knows, with the state "unknown".
@@ -60,8 +67,8 @@ func (c *partitionsCmd) Run(e *env) error {
 	if list.Partitions == nil {
 		return c.notAPIError(c.Addr.base.JoinPath("partitions"), unexpectedJSON)
 	}
-	if len(list.Partitions) > 0 && list.Partitions[0].State == string(topology.StateUnknown) {
-		safePrintf(e.stderr, "This node has no quorum, so the placement may be out of date: see clusterkit status.\n")
+	if list.lacksQuorum() {
+		safePrintf(e.stderr, noQuorumWarning)
 	}
 	if c.wantsJSON() {
 		return printJSON(e.stdout, list)

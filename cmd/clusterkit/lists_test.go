@@ -69,3 +69,21 @@ func TestLists_FollowAnOutage(t *testing.T) {
 		}
 	})
 }
+
+func TestKey_ShowsUnknownStatesWithoutAQuorum(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		c := clustertest.NewCluster(t, 3, declareNothing)
+		key := &keyCmd{apiClient: simulatedClient(t, c), Key: "user:123"}
+		wantContains(t, "key", outputOf(t, key), "healthy")
+		c.Kill(1, 2)
+		awaitOutput(t, &failoversCmd{apiClient: key.apiClient}, "no quorum")
+		for _, key.JSON = range []bool{false, true} {
+			var out, stderr strings.Builder
+			mustSucceed(t, key.Run(&env{ctx: t.Context(), stdout: &out, stderr: &stderr}))
+			wantContains(t, "the warning", stderr.String(), "no quorum")
+			if strings.Count(out.String(), "unknown") != 4 {
+				t.Errorf("want the partition and its three nodes as unknown, got:\n%s", &out)
+			}
+		}
+	})
+}

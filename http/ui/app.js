@@ -492,8 +492,10 @@ function failoverTile() {
 // drawAlert says why the page is stale, unless the node reports that itself as a problem.
 function drawAlert() {
   const prefix = isDisconnected ? "The state of the cluster is unknown: " : "";
-  $("alert").hidden = !staleReason || latest.hasQuorum === false;
-  if ($("alert").textContent !== prefix + staleReason) $("alert").textContent = prefix + staleReason;
+  let text = staleReason && prefix + staleReason;
+  if (latest.isMissing) text ||= "The problems of the cluster are unknown: GET /status has failed, so ask another node";
+  $("alert").hidden = !text || latest.hasQuorum === false;
+  if ($("alert").textContent !== text) $("alert").textContent = text;
 }
 
 // problemOf returns the most severe problem of an active node, if it has one.

@@ -10,6 +10,7 @@ const pollTimeoutMs = 7000;
 
 // latest is what the last response has said.
 export const latest = {
+  isMissing: false, // the last request has failed
   hasQuorum: null, // null without a response
   problems: [], // the most severe first
   nodes: new Map(), // by node ID
@@ -39,6 +40,7 @@ export function pollStatus(onChange) {
 // showStatus shows a response of /status. With null, it withdraws what the last response has said.
 export function showStatus(body) {
   const status = body?.error ? null : body;
+  latest.isMissing = !body;
   latest.problems = body?.error ? [noTopology(body.error)] : status?.problems ?? [];
   latest.hasQuorum = body && !latest.problems.some(p => p.kind === "no_quorum");
   load.summary = status?.load ?? null;

@@ -56,9 +56,14 @@ function drawHooks(status, isKnown) {
   const unfinished = hooks?.unfinished ?? [];
   const problems = status?.problems.filter(p => concerns(p, {kind: "hook for the role", name: p.subject.name}));
   if (status) $("hooks-section").hidden = !hooks.calls && !unfinished.length && !problems.length;
-  $("hook-faults").replaceChildren(...isKnown ? describeFaults(problems, status) : ["unknown"]);
+  // The copies of tables can fail too, so those problems do not show that the program has hooks.
+  const failedCopies = status?.problems.filter(p => p.kind === "copy_failed");
+  const limit = el("div", "dim", "a copy that hangs is listed only on the page of its own node");
+  $("hook-faults").replaceChildren(
+    ...isKnown ? [...describeFaults([...problems, ...failedCopies], status), limit] : ["unknown"]);
+  const unlisted = hooks && hooks.running - unfinished.filter(hook => hook.running).length;
   $("hook-counts").textContent = hooks
-    ? `${hooks.running} running, ${hooks.waiting} waiting; ` +
+    ? `${hooks.running} running${unlisted > 0 ? ` (${unlisted} not listed)` : ""}, ${hooks.waiting} waiting; ` +
       `${plural(hooks.calls, "call")} and ${plural(hooks.failures, "failure")} since its start`
     : "unknown";
   $("hooks-list").hidden = unfinished.length === 0;

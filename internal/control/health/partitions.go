@@ -178,7 +178,7 @@ var replicaFaults = []struct {
 	{
 		public.ProblemCopyFailed, public.SeverityDegraded, (*topology.Replica).CopyFailed,
 		"%s has failed to copy %s",
-		"fix the cause, which GET /rebalance shows for each replica; the cluster keeps trying",
+		"fix the cause, which GET /rebalance shows to an operator; the cluster keeps trying",
 	},
 	{
 		public.ProblemFallingBehind, public.SeverityDegraded, func(r *topology.Replica) bool { return r.FallingBehind },
