@@ -43,8 +43,6 @@ type Node interface {
 	Consensus() fsm.RaftStatus
 	// Ready returns the readiness checks. The node is ready if there is at least one and all are OK.
 	Ready() []Check
-	// ExpectsCalls reports whether the node has been ready, and has not begun to stop.
-	ExpectsCalls() bool
 	// Hooks returns the hook statistics.
 	Hooks() fsm.HookStats
 	// WorkloadStats returns the counters of the node's routes and jobs.

@@ -1,14 +1,13 @@
 package http
 
-import "github.com/prometheus/client_golang/prometheus"
+import (
+	"github.com/prometheus/client_golang/prometheus"
 
-// collectDamage emits the cluster's history of losses, and this node's history of damage.
-func (s scrape) collectDamage() {
-	// The counters survive a restart. Until a node has caught up, it would show old events as new ones.
-	if !s.handler.hasLease() {
-		return
-	}
-	t := s.handler.node.Topology()
+	"github.com/skshohagmiah/clusterkit/internal/control/topology"
+)
+
+// collectDamage emits the cluster's history of losses, and this node's history of damage. Both survive a restart.
+func (s scrape) collectDamage(t *topology.Topology) {
 	losses := uint64(0)
 	for _, p := range t.Partitions {
 		losses += p.Losses

@@ -145,8 +145,6 @@ func (f *fakeNode) GossipAddr() string         { return "" }
 func (f *fakeNode) Ballot() *membership.Ballot { return nil }
 func (f *fakeNode) ClusterID() string          { return "" }
 
-func (f *fakeNode) ExpectsCalls() bool { return true }
-
 func (f *fakeNode) WorkloadStats() []WorkloadStats { return f.workloads }
 
 func (f *fakeNode) Consensus() fsm.RaftStatus {

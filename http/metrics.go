@@ -111,7 +111,7 @@ func gauges[K ~string, V int | float64](s scrape, name, help, label string, valu
 // collect emits all metrics of the node.
 func (h *Handler) collect(out chan<- prometheus.Metric) {
 	s := scrape{h, out}
-	t := h.node.Topology()
+	seen, t := h.node.Observations(), h.node.Topology() // In this order, a quorum means that t has caught up.
 	s.collectProcess()
 	s.collectHooks(h.node.Hooks())
 	s.collectWorkloads(h.node.WorkloadStats())
@@ -121,8 +121,10 @@ func (h *Handler) collect(out chan<- prometheus.Metric) {
 	s.collectLoad(t, consensus.State == "leader")
 	s.collectOperations(t)
 	s.collectFailovers(h.node.Failovers().Totals())
-	s.collectProblems(t)
-	s.collectDamage()
+	s.collectProblems(t, seen)
+	if !seen.NoQuorum { // A restarted node replays its log, and would show old events as new ones.
+		s.collectDamage(t)
+	}
 	s.collectSpace(t)
 	h.node.CollectStores(out)
 }
@@ -145,8 +147,6 @@ func (s scrape) collectProcess() {
 		ready[check.Name] = boolToFloat(check.OK)
 	}
 	gauges(s, "ready", "1 if the named readiness check passes.", "check", ready)
-	s.gauge("expects_calls", "1 from this node's first readiness until it begins to stop.",
-		boolToFloat(s.handler.node.ExpectsCalls()))
 	s.gauge("insecure", "1 if Security.Insecure leaves the cluster port or gossip unprotected.",
 		boolToFloat(s.handler.config.Insecure))
 	for action, p := range map[string]permission{"read": permRead, "operate": permOperate} {
@@ -228,7 +228,9 @@ func (s scrape) collectPartitions(t *topology.Topology) {
 }
 
 // collectProblems emits the problems of ClusterKit.Health, and those of placement.
-func (s scrape) collectProblems(t *topology.Topology) {
+func (s scrape) collectProblems(t *topology.Topology, seen health.Observations) {
+	s.gauge("expects_calls", "1 from this node's first readiness until it begins to stop.",
+		boolToFloat(seen.ExpectsCalls))
 	type labels struct {
 		kind     public.ProblemKind
 		name     string
@@ -236,7 +238,6 @@ func (s scrape) collectProblems(t *topology.Topology) {
 	}
 	// A healthy cluster has the metric too.
 	counts := map[labels]int{{kind: public.ProblemNoQuorum, severity: public.SeverityCritical}: 0}
-	seen := s.handler.node.Observations()
 	seen.Conflicts = s.handler.node.Conflicts()
 	for _, p := range health.Of(t, seen).Problems {
 		counts[labels{p.Kind, p.Subject.Name, p.Severity}] += max(1, len(p.Subject.Partitions))

@@ -130,7 +130,7 @@ func TestStatus_UnknownWithoutQuorum(t *testing.T) {
 	}
 }
 
-// A restarted node replays its log. If its counters rose meanwhile, an old loss would page someone again.
+// A restarted node replays its log. If its counters rose during that, an old loss would page someone again.
 func TestMetrics_OmitHistoryWithoutQuorum(t *testing.T) {
 	t.Parallel()
 	for _, hasQuorum := range []bool{true, false} {

@@ -1,4 +1,4 @@
-# Prometheus rules for ClusterKit. Scrape each cluster as one job, at least once a minute. Page someone for the severity
+# Prometheus rules for ClusterKit. Scrape each cluster as one job, every 15 to 30 seconds. Page someone for the severity
 # critical, open a ticket for warning, and only display info. docs/alerts.md has the steps for each alert.
 #
 # The nodes decide what is wrong and how much it matters, and three alerts pass that on. The others cover what no node
@@ -40,11 +40,14 @@ groups:
       - record: job:clusterkit_data_losses:per_partition
         expr: max by (job) (clusterkit_data_losses_total / sum without (state) (clusterkit_partitions))
 
-      # In a crash loop, the quorum returns too often for the first condition. The last is for a wrong configuration.
+      # After the plain case come a crash loop, a quorum that has returned to a cluster whose calls still fail, and a
+      # wrong configuration. The third keeps the page open until ClusterKitCritical takes over.
       - alert: ClusterKitDown
         expr: |
           job:clusterkit_quorum:bool == 0
             or resets(job:clusterkit_quorum:bool[10m]) >= 4
+            or (avg_over_time(job:clusterkit_quorum:bool[2m]) < 0.7
+              and on (job) job_kind_name_severity:clusterkit_problems:max{severity="critical"})
             or absent(job:clusterkit_quorum:bool)
         for: 1m
         labels: {severity: critical}
@@ -53,25 +56,25 @@ groups:
           description: "Start every node with its data directory. If they run, check the network and the scrapes."
           runbook_url: https://github.com/skshohagmiah/clusterkit/blob/main/docs/alerts.md#clusterkitdown
 
-      # The cluster has been critical or down for a minute of the last two. "for" would start over whenever a failing
+      # The cluster has been critical for a minute of the last two. "for" would start over whenever a failing
       # role moves to the next node, or one problem turns into another.
       - alert: ClusterKitCritical
         expr: |
           max_over_time(job_kind_name_severity:clusterkit_problems:max{severity="critical"}[1m])
-          and on (job) count_over_time((
-            group by (job) (
-              job_kind_name_severity:clusterkit_problems:max{severity="critical"} or job:clusterkit_quorum:bool == 0
-            )
-          )[2m:15s]) > 4
+          and on (job) count_over_time(
+            group by (job) (job_kind_name_severity:clusterkit_problems:max{severity="critical"})[2m:15s]
+          ) > 4
         labels: {severity: critical}
         annotations: &problem
           summary: "{{ $labels.job }} has the problem {{ $labels.kind }}{{ with $labels.name }} in {{ . }}{{ end }}"
           description: "clusterkit status names the nodes and the partitions, and says what to do."
           runbook_url: https://github.com/skshohagmiah/clusterkit/blob/main/docs/alerts.md#{{$labels.kind}}
 
+      # The problem has lasted for ten of the last 20 minutes, so a job that sometimes succeeds counts too.
       - alert: ClusterKitDegraded
-        expr: job_kind_name_severity:clusterkit_problems:max{severity="degraded"}
-        for: 10m
+        expr: |
+          max_over_time(job_kind_name_severity:clusterkit_problems:max{severity="degraded"}[2m])
+            and count_over_time(job_kind_name_severity:clusterkit_problems:max[20m:15s]) > 40
         labels: {severity: warning}
         annotations: *problem
 
@@ -95,18 +98,17 @@ groups:
 
       # Calls can fail in a sound cluster, for example from overload. The three parts are the calls of a table that
       # gave up, the requests that its primaries refused, which include those of outside clients, and routed requests.
-      # With irate, every scrape must show failures. rate would join the short retries of a rollout into one outage.
       - alert: ClusterKitCallsFail
         expr: |
           (
-            sum by (job, table) (irate(clusterkit_table_failed_calls_total[2m])) > 0
-              unless sum by (job, table) (irate(clusterkit_table_failed_calls_total[2m]))
-                / sum by (job, table) (irate(clusterkit_table_requests_total[2m])) <= 0.01
+            sum by (job, table) (rate(clusterkit_table_failed_calls_total[2m])) > 0
+              unless sum by (job, table) (rate(clusterkit_table_failed_calls_total[2m]))
+                / sum by (job, table) (rate(clusterkit_table_requests_total[2m])) <= 0.001
           )
-          or sum by (job, table) (irate(clusterkit_table_errors_total{reason!~"invalid|denied"}[2m]))
-            / sum by (job, table) (irate(clusterkit_table_requests_total[2m])) > 0.05
-          or sum by (job, route) (irate(clusterkit_route_requests_total{outcome=~"unavailable|unknown"}[2m]))
-            / sum by (job, route) (irate(clusterkit_route_requests_total[2m])) > 0.01
+          or sum by (job, table) (rate(clusterkit_table_errors_total{reason!~"invalid|denied"}[2m]))
+            / sum by (job, table) (rate(clusterkit_table_requests_total[2m])) > 0.05
+          or sum by (job, route) (rate(clusterkit_route_requests_total{outcome=~"unavailable|unknown"}[2m]))
+            / sum by (job, route) (rate(clusterkit_route_requests_total[2m])) > 0.01
         for: 5m
         labels: {severity: critical}
         annotations:
@@ -116,13 +118,14 @@ groups:
 
       - alert: ClusterKitNodeMissing
         expr: |
-          group by (job, instance) (up == 0 or clusterkit_ready{check="member"} == 0)
-            and on (job) job:clusterkit_quorum:bool == 1
+          group by (job, instance) (
+            up == 0 or clusterkit_ready{check="member"} == 0 or resets(clusterkit_uptime_seconds[30m]) >= 5
+          ) and on (job) job:clusterkit_quorum:bool == 1
         for: 10m
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.job }}: {{ $labels.instance }} cannot be scraped, or has not joined its cluster"
-          description: "See the target's error in Prometheus, and GET /ready of the node."
+          summary: "{{ $labels.job }}: {{ $labels.instance }} cannot be scraped, has not joined, or keeps restarting"
+          description: "See the target's error in Prometheus, and the node's log and GET /ready."
           runbook_url: https://github.com/skshohagmiah/clusterkit/blob/main/docs/alerts.md#clusterkitnodemissing
 
       # A fifth remains of the longest validity that the cluster has had in 30 days. The threshold is relative, so that
@@ -149,11 +152,12 @@ groups:
           description: "Delete data, add space or add nodes. A full node refuses writes that add data."
           runbook_url: https://github.com/skshohagmiah/clusterkit/blob/main/docs/recovery.md#a-disk-is-full
 
-      # A repair can be over between two scrapes, but the disk remains suspect.
+      # A repair can be over between two scrapes, but the disk remains suspect. If the targets have a label "node" of
+      # their own, Prometheus renames ours to exported_node.
       - alert: ClusterKitDamageFound
         expr: |
-          max by (job, node) (clusterkit_damage_found_total)
-            > min by (job, node) (min_over_time(clusterkit_damage_found_total[1h]))
+          max by (job, node, exported_node) (clusterkit_damage_found_total)
+            > min by (job, node, exported_node) (min_over_time(clusterkit_damage_found_total[1h]))
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.job }}: {{ $labels.node }} has found damaged data, or a state machine has stopped there"

@@ -58,8 +58,8 @@ tests:
         values: '0x4 1x4 0x9'
       - {series: 'clusterkit_problems{job="kv", instance="a", kind="offline", severity="critical"}', values: '_x10 1x9'}
     promql_expr_test:
-      - {eval_time: 9m45s, expr: *firing, exp_samples: [{labels: '{alertname="ClusterKitDown"}', value: 1}]}
-      - {eval_time: 10m, expr: *firing, exp_samples: [{labels: '{alertname="ClusterKitCritical"}', value: 1}]}
+      - {eval_time: 10m45s, expr: *firing, exp_samples: [{labels: '{alertname="ClusterKitDown"}', value: 1}]}
+      - {eval_time: 12m, expr: *firing, exp_samples: [{labels: '{alertname="ClusterKitCritical"}', value: 1}]}
 
   - name: the cluster crashes again and again
     interval: 30s
@@ -207,15 +207,74 @@ tests:
     promql_expr_test:
       - {eval_time: 10m, expr: *firing, exp_samples: [{labels: '{alertname="ClusterKitCallsFail"}', value: 1}]}
 
-  - name: each step of a rollout causes some retries
-    interval: 30s
+  - name: a rare call fails each time
+    interval: 15s
     input_series:
       - {series: 'clusterkit_build_info{job="kv", instance="a"}', values: '1x200'}
-      - {series: 'clusterkit_table_requests_total{job="kv", instance="a", table="users"}', values: '0+100x20'}
-      - series: 'clusterkit_table_errors_total{job="kv", instance="a", table="users", reason="unavailable"}'
-        values: '0x2 50x2 100x2 150x2 200x2 250x2 300x2'
+      - series: 'clusterkit_route_requests_total{job="kv", instance="a", route="chat", outcome="unknown"}'
+        values: '0x3 1x3 2x3 3x3 4x3 5x3 6x3 7x3 8x3 9x3'
     promql_expr_test:
-      - {eval_time: 9m, expr: *firing}
+      - {eval_time: 9m, expr: *firing, exp_samples: [{labels: '{alertname="ClusterKitCallsFail"}', value: 1}]}
+
+  - name: a few requests fail, and many are denied
+    interval: 1m
+    input_series:
+      - {series: 'clusterkit_build_info{job="kv", instance="a"}', values: '1x200'}
+      - {series: 'clusterkit_table_requests_total{job="kv", instance="a", table="users"}', values: '0+1000x20'}
+      - series: 'clusterkit_table_errors_total{job="kv", instance="a", table="users", reason="unavailable"}'
+        values: '0+40x20'
+      - series: 'clusterkit_table_errors_total{job="kv", instance="a", table="users", reason="denied"}'
+        values: '0+500x20'
+      - series: 'clusterkit_route_requests_total{job="kv", instance="a", route="chat", outcome="local"}'
+        values: '0+1000x20'
+      - series: 'clusterkit_route_requests_total{job="kv", instance="a", route="chat", outcome="unknown"}'
+        values: '0+5x20'
+    promql_expr_test:
+      - {eval_time: 10m, expr: *firing}
+
+  - name: a job sometimes succeeds
+    interval: 1m
+    input_series:
+      - {series: 'clusterkit_build_info{job="kv", instance="a"}', values: '1x200'}
+      - series: 'clusterkit_problems{job="kv", instance="a", kind="job_failing", severity="degraded"}'
+        values: '1x7 stale 1x7 stale'
+    promql_expr_test:
+      - {eval_time: 12m, expr: *firing, exp_samples: [{labels: '{alertname="ClusterKitDegraded"}', value: 1}]}
+      - {eval_time: 20m, expr: *firing}
+
+  - name: a node restarts between scrapes
+    interval: 1m
+    input_series:
+      - {series: 'clusterkit_build_info{job="kv", instance="a"}', values: '1x200'}
+      - series: 'clusterkit_uptime_seconds{job="kv", instance="a"}'
+        values: '10 70 10 70 10 70 10 70 10 70 10 70 10 70 10 70 10 70 10 70 10 70 10 70'
+    promql_expr_test:
+      - {eval_time: 15m, expr: *firing}
+      - {eval_time: 21m, expr: *firing, exp_samples: [{labels: '{alertname="ClusterKitNodeMissing"}', value: 1}]}
+
+  - name: two nodes share a host, and one found damage long ago
+    interval: 1m
+    input_series:
+      - {series: 'clusterkit_build_info{job="kv", instance="a"}', values: '1x200'}
+      - series: 'clusterkit_damage_found_total{job="kv", instance="a", node="host", exported_node="n1"}'
+        values: '1x9'
+      - series: 'clusterkit_damage_found_total{job="kv", instance="b", node="host", exported_node="n2"}'
+        values: '0x9'
+    promql_expr_test:
+      - {eval_time: 5m, expr: *firing}
+
+  - name: the nodes are scraped in turn after the quorum has returned
+    interval: 15s
+    input_series:
+      - {series: 'clusterkit_build_info{job="kv", instance="a"}', values: '1x200'}
+      - {series: 'clusterkit_build_info{job="kv", instance="b"}', values: '1x200'}
+      - series: 'clusterkit_problems{job="kv", instance="a", kind="no_quorum", severity="critical"}'
+        values: '1x11 0x9'
+      - series: 'clusterkit_problems{job="kv", instance="b", kind="no_quorum", severity="critical"}'
+        values: '1x12 0x9'
+    promql_expr_test:
+      - {eval_time: 3m, expr: *firing, exp_samples: [{labels: '{alertname="ClusterKitDown"}', value: 1}]}
+      - {eval_time: 3m15s, expr: *firing}
 
   - name: one route is unavailable, and another gets invalid requests
     interval: 1m

@@ -47,7 +47,7 @@ func TestAlerts_FireAndResolve(t *testing.T) {
 	prom.checkTables()
 
 	must(t, nodes[2].Kill())
-	prom.awaitQuery(`ALERTS{alertname="ClusterKitDegraded", kind="node_down"}`)
+	prom.awaitQuery(`job_kind_name_severity:clusterkit_problems:max{severity="degraded", kind="node_down"}`)
 	for _, expr := range prom.dashboardQueries() {
 		if strings.Contains(expr, "clusterkit_failover") {
 			prom.awaitQuery("(" + expr + ") > 0")

@@ -53,11 +53,6 @@ func (a apiNode) Load(ctx context.Context) *load.Summary {
 // Ready implements ckhttp.Node.
 func (a apiNode) Ready() []ckhttp.Check { return a.Readiness.Ready() }
 
-// ExpectsCalls implements ckhttp.Node.
-func (a apiNode) ExpectsCalls() bool {
-	return a.Readiness.wasReady.Load() && a.Readiness.lifecycle.state().isRunning()
-}
-
 // AcceptStream implements ckhttp.Node.
 func (a apiNode) AcceptStream(conn net.Conn) { a.Connections.AcceptStream(conn) }
 

@@ -49,7 +49,7 @@ var suspensionAdvice = map[topology.SuspensionReason]string{
 	topology.SuspendedHook:     "see its log, and check its store",
 }
 
-// writeFaults has the remedy for each impairment that fails a primary's writes.
+// writeFaults has the advice for each impairment that fails a primary's writes.
 var writeFaults = map[topology.Impairment]string{
 	topology.ImpairmentStoreDown: "start its store",
 	topology.ImpairmentDiskFull:  "free disk space",
@@ -78,8 +78,8 @@ func suspendedNodes(t *topology.Topology) (problems []public.Problem) {
 			p.Severity = public.SeverityWarning
 		}
 		leads := func(partition *topology.Partition) bool { return partition.Primary == n.ID }
-		if remedy, failsWrites := writeFaults[n.Impairment]; failsWrites && slices.ContainsFunc(t.Partitions, leads) {
-			p.Severity, p.Advice = public.SeverityCritical, remedy+", because it still leads partitions"
+		if advice, failsWrites := writeFaults[n.Impairment]; failsWrites && slices.ContainsFunc(t.Partitions, leads) {
+			p.Severity, p.Advice = public.SeverityCritical, advice+", because it still leads partitions"
 		}
 		problems = append(problems, p)
 	}

@@ -29,9 +29,9 @@ const (
 	reportsLoss = `ALERTS{alertstate="firing", alertname="ClusterKitDataLost"}`
 	missesLoss  = `absent(` + reportsLoss + `)`
 	// mayPage includes what would page if it lasted. Most events are over within a minute, but not in a large cluster.
-	// ClusterKitCallsFail also counts requests that were retried, so it may be pending for a few scrapes.
+	// ClusterKitCallsFail also counts requests that were retried, and one burst of those keeps it pending for 2 min.
 	mayPage = `ALERTS{severity="critical", alertname!~"ClusterKitDataLost|ClusterKitCallsFail"}
-		or count_over_time(ALERTS{alertname="ClusterKitCallsFail"}[1m]) >= 4
+		or count_over_time(ALERTS{alertname="ClusterKitCallsFail"}[3m]) > 9
 		or job_kind_name_severity:clusterkit_problems:max{severity="critical"}`
 )
 
