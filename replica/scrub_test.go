@@ -142,7 +142,7 @@ func TestScrub_ReportsAMismatchUntilItIsResolved(t *testing.T) {
 		l.diverge(2, key)
 		isReported := func() bool {
 			health := getFromNode(l.T, l.kit(3), "/health/detailed")
-			return strings.Contains(health, "no majority agrees") && strings.Contains(health, `"degraded"`)
+			return strings.Contains(health, "no majority agrees") && strings.Contains(health, `"critical"`)
 		}
 		l.Await(time.Minute, "health reports the mismatch", isReported)
 		l.wantFindings("mismatch  false")

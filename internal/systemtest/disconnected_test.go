@@ -50,7 +50,7 @@ func TestHealth_NamesAnActiveNodeThatCannotBeDialed(t *testing.T) {
 		c.Cut(1, 2)
 		dialBriefly()
 		time.Sleep(time.Minute)
-		wantHealth("during the cut", clusterkit.Degraded, nodeID(2))
+		wantHealth("during the cut", clusterkit.Critical, nodeID(2))
 		response := httptest.NewRecorder()
 		request := httptest.NewRequestWithContext(t.Context(), http.MethodGet, "http://localhost/health/detailed", nil)
 		c.Node(1).Handler().ServeHTTP(response, request)

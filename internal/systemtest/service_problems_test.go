@@ -21,6 +21,12 @@ func (c ownerCluster) wantProblems(texts ...string) {
 	if len(texts) > 0 {
 		want = clusterkit.Degraded
 	}
+	c.wantHealth(want, texts...)
+}
+
+// wantHealth is wantProblems with another status than "degraded".
+func (c ownerCluster) wantHealth(want clusterkit.HealthStatus, texts ...string) {
+	c.t.Helper()
 	hasText := func(p clusterkit.Problem, text string) bool { return strings.Contains(p.String(), text) }
 	for _, i := range c.Running() {
 		if h := c.Node(i).Health(); h.Status != want || !slices.EqualFunc(h.Problems, texts, hasText) {
@@ -100,14 +106,14 @@ func TestHealth_ShowsFailingForwardsOnEveryNode(t *testing.T) {
 		c.wantProblems()
 
 		sendFor4s("/abort")
-		c.wantProblems("times from node-1 to node-2")
+		c.wantHealth(clusterkit.Critical, "times from node-1 to node-2")
 		time.Sleep(17 * time.Second)
 		c.wantProblems()
 
 		c.Cut(1, 2)
 		c.send(1, "GET /respond"+query, "")
 		time.Sleep(5 * time.Second)
-		c.wantProblems("node-1 cannot connect to node-2")
+		c.wantHealth(clusterkit.Critical, "node-1 cannot connect to node-2")
 		c.Heal()
 		time.Sleep(5 * time.Second)
 		c.wantProblems()
