@@ -119,7 +119,8 @@ groups:
       - alert: ClusterKitNodeMissing
         expr: |
           group by (job, instance) (
-            up == 0 or clusterkit_ready{check="member"} == 0 or resets(clusterkit_uptime_seconds[30m]) >= 5
+            up == 0 or clusterkit_ready{check="member"} == 0
+              or (resets(clusterkit_uptime_seconds[30m]) >= 5 and clusterkit_uptime_seconds < 480)
           ) and on (job) job:clusterkit_quorum:bool == 1
         for: 10m
         labels: {severity: warning}
@@ -160,7 +161,7 @@ groups:
             > min by (job, node, exported_node) (min_over_time(clusterkit_damage_found_total[1h]))
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.job }}: {{ $labels.node }} has found damaged data, or a state machine has stopped there"
+          summary: "{{ $labels.job }}: {{ or $labels.exported_node $labels.node }} has found damage or a stopped machine"
           description: "Its log says which. Damage is repaired automatically, but replace a disk on which it returns."
           runbook_url: https://github.com/skshohagmiah/clusterkit/blob/main/docs/recovery.md#damaged-data
 

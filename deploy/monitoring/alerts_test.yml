@@ -252,6 +252,14 @@ tests:
       - {eval_time: 15m, expr: *firing}
       - {eval_time: 21m, expr: *firing, exp_samples: [{labels: '{alertname="ClusterKitNodeMissing"}', value: 1}]}
 
+  - name: a node has stopped restarting
+    interval: 1m
+    input_series:
+      - {series: 'clusterkit_build_info{job="kv", instance="a"}', values: '1x200'}
+      - {series: 'clusterkit_uptime_seconds{job="kv", instance="a"}', values: '50-5x5 85+60x20'}
+    promql_expr_test:
+      - {eval_time: 16m, expr: *firing}
+
   - name: two nodes share a host, and one found damage long ago
     interval: 1m
     input_series:

@@ -33,7 +33,7 @@ function describeFaults(problems, status) {
   const lines = problems.slice(0, maxProblems).map(p => el("div", severityColours[p.severity],
     p.message, describeError(p)));
   if (problems.length > maxProblems) lines.push(el("div", "dim", `and ${problems.length - maxProblems} more`));
-  if (status.redacted) lines.push(el("div", "dim", "clusterkit status shows error texts to an operator"));
+  if (status.redacted) lines.push(el("div", "dim", "GET /status and /rebalance show error texts to an operator"));
   return lines;
 }
 
