@@ -66,13 +66,15 @@ func TestAlerts(t *testing.T) {
 				if e.whyNot(f, size) != "" || !isShort && (testing.Short() || size != e.shortSize) {
 					continue
 				}
-				t.Run(name, func(t *testing.T) {
-					t.Parallel()
-					m := playWithMonitor(t, f, size, e)
+				t.Run(name, func(cell *testing.T) {
+					cell.Parallel()
+					m := playWithMonitor(cell, f, size, e)
 					if got := slices.ContainsFunc(m.scrapes, scrape.isPageDue); isShort && got != hasOutage {
-						t.Errorf("calls keep failing: got %t, want %t", got, hasOutage)
+						cell.Errorf("calls keep failing: got %t, want %t", got, hasOutage)
 					}
-					m.expectNoResult(t, wrongAlerts(m.scrapes, e.isPlanned))
+					// promtool runs after all cells. A new process shares our file locks for a moment, and that can
+					// be seconds for a node that restarts in virtual time.
+					t.Cleanup(func() { m.expectNoResult(t, name, wrongAlerts(m.scrapes, e.isPlanned)) })
 				})
 			}
 		}
@@ -84,7 +86,6 @@ func TestAlerts_OldLossStaysOld(t *testing.T) {
 	if *promtoolFlag == "" {
 		t.Skip("`scripts/test.sh alerts` runs this: it needs promtool")
 	}
-	t.Parallel()
 	m := newMonitor(t)
 	bubble.Test(t, func(t *testing.T) {
 		w := newWorld(t, featureNamed("tables"), 3, 1, *leaseFlag)
@@ -96,7 +97,7 @@ func TestAlerts_OldLossStaysOld(t *testing.T) {
 	if m.scrapes[0].losses == 0 {
 		t.Fatal("the first event has lost nothing")
 	}
-	m.expectNoResult(t, wrongAlerts(m.scrapes, false))
+	m.expectNoResult(t, "an old loss", wrongAlerts(m.scrapes, false))
 }
 
 func playWithMonitor(t *testing.T, f feature, size int, e event) *monitor {

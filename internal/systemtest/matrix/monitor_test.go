@@ -173,14 +173,15 @@ func (m *monitor) series() map[string]string {
 }
 
 // expectNoResult lets promtool evaluate the rules, and then queries[i] at the time of scrape i.
-func (m *monitor) expectNoResult(t *testing.T, queries [][]string) {
+func (m *monitor) expectNoResult(t *testing.T, cell string, queries [][]string) {
 	t.Helper()
 	type object = map[string]any
 	var input, checks []object
+	var problems []string
 	for name, values := range m.series() {
 		input = append(input, object{"series": name, "values": values})
 		if strings.HasPrefix(name, "clusterkit_problems") && strings.ContainsAny(values, "123456789") {
-			t.Log(name, values)
+			problems = append(problems, name+" "+values)
 		}
 	}
 	for i := range queries {
@@ -197,7 +198,10 @@ func (m *monitor) expectNoResult(t *testing.T, queries [][]string) {
 	panicOn(err)
 	path := filepath.Join(t.TempDir(), "test.yml")
 	panicOn(os.WriteFile(path, test, 0o600))
-	if out, err := exec.CommandContext(t.Context(), *promtoolFlag, "test", "rules", path).CombinedOutput(); err != nil {
-		t.Errorf("the alerts are wrong (times count from the start of the event): %v\n%s", err, out)
+	ctx, cancel := context.WithTimeout(context.Background(), time.Minute) // That of t has ended in a cleanup.
+	defer cancel()
+	if out, err := exec.CommandContext(ctx, *promtoolFlag, "test", "rules", path).CombinedOutput(); err != nil {
+		t.Errorf("%s: the alerts are wrong (times count from the start of the event): %v\n%s%s",
+			cell, err, out, strings.Join(problems, "\n"))
 	}
 }
