@@ -229,7 +229,7 @@ func (s scrape) collectPartitions(t *topology.Topology) {
 
 // collectProblems emits the problems of ClusterKit.Health, and those of placement.
 func (s scrape) collectProblems(t *topology.Topology, seen health.Observations) {
-	s.gauge("expects_calls", "1 from this node's first readiness until it begins to stop.",
+	s.gauge("expects_calls", "1 from this node's first readiness until it leaves or stops.",
 		boolToFloat(seen.ExpectsCalls))
 	type labels struct {
 		kind     public.ProblemKind

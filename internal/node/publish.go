@@ -60,6 +60,9 @@ func (n *Node) publishTopology(ctx context.Context, m *member, t *topology.Topol
 		return err
 	}
 	n.lifecycle.apply(topologyEvent(t, &m.record))
+	if self := t.NodeByUUID(m.record.UUID); self != nil {
+		n.Readiness.isLeaving.Store(self.Intent == topology.IntentLeave)
+	}
 	n.Ownership.NotifySubscribers()
 	return nil
 }

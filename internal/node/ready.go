@@ -32,6 +32,7 @@ type Readiness struct {
 	isolated  atomic.Bool            // set by watchIsolation
 	joinError atomic.Pointer[string] // the error of the latest failed join attempt
 	wasReady  atomic.Bool            // true once all checks have passed
+	isLeaving atomic.Bool            // follows IntentLeave, and outlasts the removal of the node's record
 	// lastCopyWait is when this node, having started empty, last found that it has to wait for a copy.
 	lastCopyWait atomic.Pointer[time.Time]
 }
@@ -53,6 +54,11 @@ func (r *Readiness) Ready() []ckhttp.Check {
 		r.wasReady.Store(true)
 	}
 	return checks
+}
+
+// expectsCalls reports whether the node has been ready, and is neither leaving nor stopping.
+func (r *Readiness) expectsCalls() bool {
+	return r.wasReady.Load() && !r.isLeaving.Load() && r.lifecycle.state().isRunning()
 }
 
 // allPass reports whether every check passes.

@@ -100,7 +100,7 @@ func (n *Node) Disconnected() []string {
 func (n *Node) Observations() health.Observations {
 	seen := health.Observations{
 		Node: n.ID(), NoQuorum: !n.member.hasQuorum(), Recovering: n.isRecovering(),
-		Disconnected: n.Disconnected(), ExpectsCalls: n.Readiness.wasReady.Load() && n.lifecycle.state().isRunning(),
+		Disconnected: n.Disconnected(), ExpectsCalls: n.Readiness.expectsCalls(),
 	}
 	if seen.NoQuorum {
 		seen.NoQuorumCause = n.Readiness.explainNoQuorum()

@@ -16,7 +16,7 @@ import (
 type Observations struct {
 	// Node is the ID of the observer.
 	Node string
-	// ExpectsCalls means that it has been ready, and has not begun to stop. Only then does NoQuorum harm anyone.
+	// ExpectsCalls means that it has been ready, and is not leaving or stopping. Only then is NoQuorum a fault.
 	ExpectsCalls bool
 	// NoQuorum means that it holds no lease, so its topology may be stale. NoQuorumCause says what it waits for.
 	NoQuorum      bool

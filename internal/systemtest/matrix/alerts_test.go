@@ -1,12 +1,15 @@
 package matrix
 
 import (
+	"context"
 	"flag"
 	"slices"
+	"strings"
 	"testing"
 	"time"
 
 	"github.com/skshohagmiah/clusterkit/internal/testutil/bubble"
+	"github.com/skshohagmiah/clusterkit/internal/util/wakeup"
 )
 
 var promtoolFlag = flag.String("promtool", "", "the path of promtool, which TestAlerts needs")
@@ -98,6 +101,32 @@ func TestAlerts_OldLossStaysOld(t *testing.T) {
 		t.Fatal("the first event has lost nothing")
 	}
 	m.expectNoResult(t, "an old loss", wrongAlerts(m.scrapes, false))
+}
+
+// A node that leaves gives up its lease before its last requests end. The scrapes of TestAlerts rarely hit that time.
+func TestLeave_DoesNotLookLikeACut(t *testing.T) {
+	t.Parallel()
+	m := newMonitor(t)
+	bubble.Test(t, func(t *testing.T) {
+		w := newWorld(t, featureNamed("routes"), 5, 1, *leaseFlag)
+		ctx, cancel := context.WithCancel(t.Context())
+		defer cancel()
+		go func() {
+			for wakeup.Sleep(ctx, 100*time.Millisecond) {
+				m.scrape(w)
+			}
+		}()
+		w.leave(w.followers()[0])
+	})
+	for _, s := range m.scrapes {
+		for series, value := range s.samples {
+			target, found := strings.CutPrefix(strings.TrimSuffix(series, "}"), "clusterkit_expects_calls")
+			noQuorum := "clusterkit_problems" + target + `kind="no_quorum",name="",severity="critical"}`
+			if found && value == "1" && s.samples[noQuorum] != "0" {
+				t.Fatalf("%s is 1, although the node has no quorum", series)
+			}
+		}
+	}
 }
 
 func playWithMonitor(t *testing.T, f feature, size int, e event) *monitor {
