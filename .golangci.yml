@@ -112,7 +112,7 @@ linters:
       # The Date field of an HTTP response, which net/http would take from the same clock.
       - linters: [forbidigo]
         text: "wall-clock:"
-        path: ^internal/workload/route/response\.go
+        path: ^http/route/response\.go
       # The first fencing tokens of a cluster. Only the time orders it after an earlier cluster.
       - linters: [forbidigo]
         text: "wall-clock:"
@@ -132,12 +132,12 @@ linters:
       # A difference between the wall clock and the monotonic clock reveals a suspended machine.
       - linters: [forbidigo]
         text: "wall-clock:"
-        path: ^internal/control/lease/
+        path: ^raftstore/lease/
       # These files store, encode or display committed timestamps. A restore also starts its fencing tokens at one.
-      # A wrong clock cannot lower the tokens of that cluster; see internal/control/fsm/tokens.go.
+      # A wrong clock cannot lower the tokens of that cluster; see raftstore/fsm/tokens.go.
       - linters: [forbidigo]
         text: "wall-timestamp:"
-        path: ^(topology/|internal/control/(events|fsm|health|topology)/|(http/nodes|internal/node/committer)\.go)
+        path: ^(topology/|internal/(status/(events|health)|topology)/|raftstore/fsm/|(http/nodes|internal/node/committer)\.go)
       # A new leader decides whether earlier failures were a mass failure. An error here only pauses copies.
       - linters: [forbidigo]
         text: "wall-timestamp:"

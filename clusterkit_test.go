@@ -20,9 +20,9 @@ import (
 	"go.opentelemetry.io/otel/trace/noop"
 
 	"github.com/skshohagmiah/clusterkit/internal/config"
-	"github.com/skshohagmiah/clusterkit/internal/control/lease"
-	"github.com/skshohagmiah/clusterkit/internal/control/topology"
 	"github.com/skshohagmiah/clusterkit/internal/testutil/simnet"
+	"github.com/skshohagmiah/clusterkit/internal/topology"
+	"github.com/skshohagmiah/clusterkit/raftstore/lease"
 )
 
 // go doc shows no fields for an alias, so its comment must list them. An alias may only refer to

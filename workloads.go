@@ -7,10 +7,10 @@ import (
 	"slices"
 	"time"
 
-	"github.com/skshohagmiah/clusterkit/internal/control/quiesce"
-	"github.com/skshohagmiah/clusterkit/internal/control/topology"
+	"github.com/skshohagmiah/clusterkit/hooks/quiesce"
+	"github.com/skshohagmiah/clusterkit/http/route"
 	"github.com/skshohagmiah/clusterkit/internal/node"
-	"github.com/skshohagmiah/clusterkit/internal/workload/route"
+	"github.com/skshohagmiah/clusterkit/internal/topology"
 )
 
 // Mount serves the application's handler on Options.HTTPAddr, so that other nodes and clients reach it at

@@ -11,7 +11,7 @@ import (
 
 	"github.com/skshohagmiah/clusterkit"
 	"github.com/skshohagmiah/clusterkit/clustertest"
-	"github.com/skshohagmiah/clusterkit/internal/control/lease"
+	"github.com/skshohagmiah/clusterkit/raftstore/lease"
 )
 
 func TestInvalidate_HoldsWhenAPartitionMovesAwayAndBack(t *testing.T) {

@@ -3,8 +3,8 @@ package clustertest
 import (
 	"slices"
 
-	"github.com/skshohagmiah/clusterkit/internal/control/topology"
 	"github.com/skshohagmiah/clusterkit/internal/tablehost"
+	"github.com/skshohagmiah/clusterkit/internal/topology"
 )
 
 // form starts the first nodes, and gives them a placement that does not depend on timing.

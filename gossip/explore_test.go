@@ -12,8 +12,8 @@ import (
 	"testing"
 	"time"
 
-	"github.com/skshohagmiah/clusterkit/internal/control/fsm"
 	"github.com/skshohagmiah/clusterkit/internal/transport/netutil"
+	"github.com/skshohagmiah/clusterkit/raftstore/fsm"
 )
 
 // world is the environment of a model checker for crash links. The checker explores every order of

@@ -8,9 +8,9 @@ import (
 	"strconv"
 	"strings"
 
-	"github.com/skshohagmiah/clusterkit/internal/control/fsm"
-	"github.com/skshohagmiah/clusterkit/internal/control/topology"
+	"github.com/skshohagmiah/clusterkit/internal/topology"
 	"github.com/skshohagmiah/clusterkit/internal/version"
+	"github.com/skshohagmiah/clusterkit/raftstore/fsm"
 )
 
 // metaVersion is the first byte of a node's metadata. Nodes ignore JSON fields that they do not know, so a new

@@ -4,7 +4,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/skshohagmiah/clusterkit/internal/control/fsm"
+	"github.com/skshohagmiah/clusterkit/raftstore/fsm"
 )
 
 func TestMeta_RoundTrip(t *testing.T) {

@@ -5,8 +5,8 @@ import (
 	"net"
 	"sync"
 
-	"github.com/skshohagmiah/clusterkit/internal/control/fsm"
 	"github.com/skshohagmiah/clusterkit/internal/util/wakeup"
+	"github.com/skshohagmiah/clusterkit/raftstore/fsm"
 )
 
 // reprobeAttempts is the number of failed pings after which an incarnation counts as dead.

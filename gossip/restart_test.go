@@ -8,9 +8,9 @@ import (
 	"testing"
 	"time"
 
-	"github.com/skshohagmiah/clusterkit/internal/control/fsm"
 	"github.com/skshohagmiah/clusterkit/internal/testutil/bubble"
 	"github.com/skshohagmiah/clusterkit/internal/testutil/simnet"
+	"github.com/skshohagmiah/clusterkit/raftstore/fsm"
 )
 
 // A restarted node contacts one seed. Gossip must spread its new incarnation to all nodes well before

@@ -15,8 +15,8 @@ import (
 	"time"
 
 	"github.com/skshohagmiah/clusterkit/internal/auth/certs"
-	"github.com/skshohagmiah/clusterkit/internal/control/fsm"
 	"github.com/skshohagmiah/clusterkit/internal/transport/peer"
+	"github.com/skshohagmiah/clusterkit/raftstore/fsm"
 )
 
 // portLinks implements Links on a cluster port, as package node does in production.

@@ -9,9 +9,9 @@ import (
 
 	"github.com/hashicorp/memberlist"
 
-	"github.com/skshohagmiah/clusterkit/internal/control/fsm"
 	"github.com/skshohagmiah/clusterkit/internal/testutil/bubble"
 	"github.com/skshohagmiah/clusterkit/internal/testutil/simnet"
+	"github.com/skshohagmiah/clusterkit/raftstore/fsm"
 )
 
 // A node ignores an unencrypted ping, with or without configured keys. An unencrypted memberlist is the

@@ -6,9 +6,9 @@ import (
 	"log/slog"
 	"sync"
 
-	"github.com/skshohagmiah/clusterkit/internal/control/events"
-	"github.com/skshohagmiah/clusterkit/internal/control/health"
-	"github.com/skshohagmiah/clusterkit/internal/control/topology"
+	"github.com/skshohagmiah/clusterkit/internal/status/events"
+	"github.com/skshohagmiah/clusterkit/internal/status/health"
+	"github.com/skshohagmiah/clusterkit/internal/topology"
 	"github.com/skshohagmiah/clusterkit/internal/util/wakeup"
 	public "github.com/skshohagmiah/clusterkit/topology"
 )

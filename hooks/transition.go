@@ -5,7 +5,7 @@ import (
 	"maps"
 	"slices"
 
-	"github.com/skshohagmiah/clusterkit/internal/control/topology"
+	"github.com/skshohagmiah/clusterkit/internal/topology"
 	public "github.com/skshohagmiah/clusterkit/topology"
 )
 

@@ -6,8 +6,8 @@ import (
 	"sync"
 	"testing"
 
-	"github.com/skshohagmiah/clusterkit/internal/control/topology"
-	"github.com/skshohagmiah/clusterkit/internal/httpjson"
+	"github.com/skshohagmiah/clusterkit/http/httpjson"
+	"github.com/skshohagmiah/clusterkit/internal/topology"
 )
 
 func TestETag_IfNoneMatchParsing(t *testing.T) {

@@ -3,7 +3,7 @@ package http
 import (
 	"github.com/prometheus/client_golang/prometheus"
 
-	"github.com/skshohagmiah/clusterkit/internal/control/topology"
+	"github.com/skshohagmiah/clusterkit/internal/topology"
 )
 
 // collectDamage emits the cluster's history of losses, and this node's history of damage. Both survive a restart.

@@ -9,7 +9,7 @@ import (
 	"strconv"
 
 	"github.com/skshohagmiah/clusterkit/internal/auth/httpauth"
-	"github.com/skshohagmiah/clusterkit/internal/control/fsm"
+	"github.com/skshohagmiah/clusterkit/raftstore/fsm"
 )
 
 // errorCode is the stable, machine-readable name of an API error. Each code has one HTTP status.

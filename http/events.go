@@ -11,10 +11,10 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/skshohagmiah/clusterkit/internal/control/events"
-	"github.com/skshohagmiah/clusterkit/internal/control/failover"
-	"github.com/skshohagmiah/clusterkit/internal/control/topology"
-	"github.com/skshohagmiah/clusterkit/internal/httpjson"
+	"github.com/skshohagmiah/clusterkit/http/httpjson"
+	"github.com/skshohagmiah/clusterkit/internal/status/events"
+	"github.com/skshohagmiah/clusterkit/internal/status/failover"
+	"github.com/skshohagmiah/clusterkit/internal/topology"
 )
 
 const (

@@ -4,8 +4,8 @@ import (
 	"net/http"
 
 	"github.com/skshohagmiah/clusterkit/http/api"
-	"github.com/skshohagmiah/clusterkit/internal/control/membership"
-	"github.com/skshohagmiah/clusterkit/internal/control/topology"
+	"github.com/skshohagmiah/clusterkit/internal/node/membership"
+	"github.com/skshohagmiah/clusterkit/internal/topology"
 )
 
 // JoinInfo is the response to GET /join-info. It contains the minimum that a joining node needs to

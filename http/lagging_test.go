@@ -3,7 +3,7 @@ package http
 import (
 	"testing"
 
-	"github.com/skshohagmiah/clusterkit/internal/control/fsm"
+	"github.com/skshohagmiah/clusterkit/raftstore/fsm"
 )
 
 func TestLaggingReplica_ShowsInDocumentsAndMetrics(t *testing.T) {

@@ -3,8 +3,8 @@ package http
 import (
 	"context"
 
-	"github.com/skshohagmiah/clusterkit/internal/control/topology"
-	"github.com/skshohagmiah/clusterkit/internal/load"
+	"github.com/skshohagmiah/clusterkit/internal/topology"
+	"github.com/skshohagmiah/clusterkit/rebalance/load"
 )
 
 // withoutKey returns a summary that any client may see, because it does not name a busy key. summary may be nil.

@@ -15,10 +15,10 @@ import (
 	"time"
 
 	"github.com/skshohagmiah/clusterkit/http/api"
-	"github.com/skshohagmiah/clusterkit/internal/control/failover"
-	"github.com/skshohagmiah/clusterkit/internal/control/topology"
-	"github.com/skshohagmiah/clusterkit/internal/load"
+	"github.com/skshohagmiah/clusterkit/internal/status/failover"
+	"github.com/skshohagmiah/clusterkit/internal/topology"
 	"github.com/skshohagmiah/clusterkit/rebalance"
+	"github.com/skshohagmiah/clusterkit/rebalance/load"
 )
 
 // shows returns a JavaScript condition that is true when an element displays a text.

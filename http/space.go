@@ -3,7 +3,7 @@ package http
 import (
 	"github.com/prometheus/client_golang/prometheus"
 
-	"github.com/skshohagmiah/clusterkit/internal/control/topology"
+	"github.com/skshohagmiah/clusterkit/internal/topology"
 )
 
 // collectSpace emits the numbers on which the planner bases the disk watermarks of this node.

@@ -7,9 +7,9 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/skshohagmiah/clusterkit/http/httpjson"
 	"github.com/skshohagmiah/clusterkit/internal/auth/access"
-	"github.com/skshohagmiah/clusterkit/internal/control/fsm"
-	"github.com/skshohagmiah/clusterkit/internal/httpjson"
+	"github.com/skshohagmiah/clusterkit/raftstore/fsm"
 )
 
 // serveTables serves GET /tables.

@@ -10,9 +10,9 @@ import (
 	"strings"
 	"time"
 
-	"github.com/skshohagmiah/clusterkit/internal/control/events"
-	"github.com/skshohagmiah/clusterkit/internal/control/history"
-	"github.com/skshohagmiah/clusterkit/internal/control/topology"
+	"github.com/skshohagmiah/clusterkit/internal/status/events"
+	"github.com/skshohagmiah/clusterkit/internal/status/history"
+	"github.com/skshohagmiah/clusterkit/internal/topology"
 	public "github.com/skshohagmiah/clusterkit/topology"
 )
 

@@ -1,8 +1,8 @@
 package rebalance
 
 import (
-	"github.com/skshohagmiah/clusterkit/internal/control/fsm"
-	"github.com/skshohagmiah/clusterkit/internal/control/topology"
+	"github.com/skshohagmiah/clusterkit/internal/topology"
+	"github.com/skshohagmiah/clusterkit/raftstore/fsm"
 )
 
 // planHandovers moves primaries off nodes that are draining, about to restart or unfit,

@@ -10,10 +10,10 @@ import (
 	"testing"
 	"time"
 
-	"github.com/skshohagmiah/clusterkit/internal/control/fsm"
-	"github.com/skshohagmiah/clusterkit/internal/control/topology"
 	"github.com/skshohagmiah/clusterkit/internal/lab/tenants"
-	"github.com/skshohagmiah/clusterkit/internal/load"
+	"github.com/skshohagmiah/clusterkit/internal/topology"
+	"github.com/skshohagmiah/clusterkit/raftstore/fsm"
+	"github.com/skshohagmiah/clusterkit/rebalance/load"
 	"github.com/skshohagmiah/clusterkit/ring"
 )
 

@@ -3,8 +3,8 @@ package rebalance
 import (
 	"fmt"
 
-	"github.com/skshohagmiah/clusterkit/internal/control/fsm"
-	"github.com/skshohagmiah/clusterkit/internal/control/topology"
+	"github.com/skshohagmiah/clusterkit/internal/topology"
+	"github.com/skshohagmiah/clusterkit/raftstore/fsm"
 )
 
 // ManualMove validates an operator's request to move a partition's replica between two nodes, and returns

@@ -4,8 +4,8 @@ import (
 	"testing"
 	"time"
 
-	"github.com/skshohagmiah/clusterkit/internal/control/topology"
 	"github.com/skshohagmiah/clusterkit/internal/testutil/bubble"
+	"github.com/skshohagmiah/clusterkit/internal/topology"
 )
 
 // An idle loop reuses its cached plan, but each poll still detects a change that sent no wakeup.

@@ -1,8 +1,8 @@
 package rebalance
 
 import (
-	"github.com/skshohagmiah/clusterkit/internal/control/fsm"
-	"github.com/skshohagmiah/clusterkit/internal/control/topology"
+	"github.com/skshohagmiah/clusterkit/internal/topology"
+	"github.com/skshohagmiah/clusterkit/raftstore/fsm"
 )
 
 // planStatelessRestarts starts each offline partition that has nothing to lose on the best node.

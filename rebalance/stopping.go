@@ -3,8 +3,8 @@ package rebalance
 import (
 	"slices"
 
-	"github.com/skshohagmiah/clusterkit/internal/control/fsm"
-	"github.com/skshohagmiah/clusterkit/internal/control/topology"
+	"github.com/skshohagmiah/clusterkit/internal/topology"
+	"github.com/skshohagmiah/clusterkit/raftstore/fsm"
 )
 
 // planHandoverCopies moves one replica of each partition that cannot spare a stopping node. See fsm.MustCopyBeforeStop.

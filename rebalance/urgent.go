@@ -3,7 +3,7 @@ package rebalance
 import (
 	"slices"
 
-	"github.com/skshohagmiah/clusterkit/internal/control/topology"
+	"github.com/skshohagmiah/clusterkit/internal/topology"
 )
 
 // urgency is the reason why a partition heals immediately.

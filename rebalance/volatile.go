@@ -3,8 +3,8 @@ package rebalance
 import (
 	"slices"
 
-	"github.com/skshohagmiah/clusterkit/internal/control/fsm"
-	"github.com/skshohagmiah/clusterkit/internal/control/topology"
+	"github.com/skshohagmiah/clusterkit/internal/topology"
+	"github.com/skshohagmiah/clusterkit/raftstore/fsm"
 )
 
 // shouldStartEmpty reports whether all replicas of the offline partition p were volatile and are gone, and another

@@ -9,8 +9,8 @@ import (
 	"time"
 
 	"github.com/skshohagmiah/clusterkit"
-	"github.com/skshohagmiah/clusterkit/internal/tablebackup"
 	"github.com/skshohagmiah/clusterkit/replica/internal/service"
+	"github.com/skshohagmiah/clusterkit/replica/tablebackup"
 )
 
 // exportedTables is an export in progress.

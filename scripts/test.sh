@@ -94,7 +94,7 @@ step_features() { ## each feature on three nodes, whose leader is killed
 step_lint() { ## golangci-lint; the first run builds it, which takes several minutes
 	GOGC=400 go build -C internal/tools -o ../../bin/ github.com/golangci/golangci-lint/v2/cmd/golangci-lint
 	in_modules ". $other_modules bench/peers examples/sqlite" "$PWD/bin/golangci-lint" run --allow-parallel-runners ./...
-	go vet -tags clusterkit_next ./internal/version ./internal/control/fsm ./raftstore # for the step upgrade
+	go vet -tags clusterkit_next ./internal/version ./raftstore/fsm ./raftstore # for the step upgrade
 }
 
 step_system() { ## whole clusters, each event of the matrix once, the manual, and the other modules
@@ -103,7 +103,7 @@ step_system() { ## whole clusters, each event of the matrix once, the manual, an
 }
 
 step_models() { ## the model checkers of leases and of the replicated log, at full depth
-	run_tests ./internal/control/lease ./replica/internal/replog
+	run_tests ./raftstore/lease ./replica/internal/replog
 }
 
 step_race() { ## the race detector on the concurrent components, and on each feature in a crash, a rollout and a split
@@ -216,7 +216,7 @@ step_faults() { ## process, network and disk faults; needs root
 }
 
 step_upgrade() { ## upgrade a cluster under writes to a newer format (TIMING=false ignores slow writes, SEED=n)
-	go test -tags clusterkit_next -count=1 -run 'ClusterVersion|NextBuild' ./internal/control/fsm ./raftstore
+	go test -tags clusterkit_next -count=1 -run 'ClusterVersion|NextBuild' ./raftstore/fsm ./raftstore
 	make -s bench ARGS="upgrade -check=${TIMING:-true} ${SEED:+-seed $SEED}"
 }
 

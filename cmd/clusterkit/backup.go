@@ -10,8 +10,8 @@ import (
 	"net/url"
 	"reflect"
 
-	"github.com/skshohagmiah/clusterkit/internal/control/topology"
-	"github.com/skshohagmiah/clusterkit/internal/tablebackup"
+	"github.com/skshohagmiah/clusterkit/internal/topology"
+	"github.com/skshohagmiah/clusterkit/replica/tablebackup"
 )
 
 // backupCmd writes a backup to standard output.

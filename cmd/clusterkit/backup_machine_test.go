@@ -18,8 +18,8 @@ import (
 	"time"
 
 	"github.com/skshohagmiah/clusterkit"
-	"github.com/skshohagmiah/clusterkit/internal/tablebackup"
 	"github.com/skshohagmiah/clusterkit/replica/statemachine"
+	"github.com/skshohagmiah/clusterkit/replica/tablebackup"
 )
 
 var journalBytes = flag.Int64("journal-bytes", 1<<20, "the size of the state machine that a test backs up")

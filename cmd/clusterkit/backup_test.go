@@ -14,7 +14,7 @@ import (
 	"sync/atomic"
 	"testing"
 
-	"github.com/skshohagmiah/clusterkit/internal/tablebackup"
+	"github.com/skshohagmiah/clusterkit/replica/tablebackup"
 )
 
 // backupNode is a fake node with one metadata key and two chunks. It records all writes.

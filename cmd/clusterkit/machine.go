@@ -1,6 +1,6 @@
 package main
 
-import "github.com/skshohagmiah/clusterkit/internal/httpjson"
+import "github.com/skshohagmiah/clusterkit/http/httpjson"
 
 // machineCmd groups the operations on a state machine.
 type machineCmd struct {

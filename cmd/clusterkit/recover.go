@@ -6,7 +6,7 @@ import (
 	"io"
 	"strings"
 
-	"github.com/skshohagmiah/clusterkit/internal/control/topology"
+	"github.com/skshohagmiah/clusterkit/internal/topology"
 	"github.com/skshohagmiah/clusterkit/raftstore"
 )
 

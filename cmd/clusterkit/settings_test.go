@@ -8,7 +8,7 @@ import (
 	"testing"
 
 	"github.com/skshohagmiah/clusterkit/http/api"
-	"github.com/skshohagmiah/clusterkit/internal/control/topology"
+	"github.com/skshohagmiah/clusterkit/internal/topology"
 )
 
 func TestSettings_AppliesFlagsAndPrintsResult(t *testing.T) {

@@ -9,7 +9,7 @@ import (
 	"strings"
 
 	"github.com/skshohagmiah/clusterkit/http/api"
-	"github.com/skshohagmiah/clusterkit/internal/control/topology"
+	"github.com/skshohagmiah/clusterkit/internal/topology"
 )
 
 // kindOf returns "table" or "state machine".

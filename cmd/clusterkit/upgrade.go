@@ -5,7 +5,7 @@ import (
 	"io"
 	"strings"
 
-	"github.com/skshohagmiah/clusterkit/internal/httpjson"
+	"github.com/skshohagmiah/clusterkit/http/httpjson"
 	"github.com/skshohagmiah/clusterkit/internal/version"
 )
 

@@ -5,15 +5,15 @@ import (
 	"os"
 	"testing"
 
-	"github.com/skshohagmiah/clusterkit/internal/control/fsm"
-	"github.com/skshohagmiah/clusterkit/internal/httpjson"
+	"github.com/skshohagmiah/clusterkit/http/httpjson"
 	"github.com/skshohagmiah/clusterkit/internal/testutil/golden"
+	"github.com/skshohagmiah/clusterkit/raftstore/fsm"
 )
 
 // Clients in other languages parse this JSON, so its format must not change.
 func TestDocument_MatchesGoldenFile(t *testing.T) {
 	t.Parallel()
-	snapshot, err := os.ReadFile("../../internal/control/fsm/testdata/log/v7/snapshot")
+	snapshot, err := os.ReadFile("../../raftstore/fsm/testdata/log/v7/snapshot")
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -13,9 +13,9 @@ import (
 	"time"
 
 	"github.com/skshohagmiah/clusterkit/internal/auth/httpauth"
-	"github.com/skshohagmiah/clusterkit/internal/control/lease"
-	"github.com/skshohagmiah/clusterkit/internal/control/topology"
+	"github.com/skshohagmiah/clusterkit/internal/topology"
 	"github.com/skshohagmiah/clusterkit/internal/transport/keyed"
+	"github.com/skshohagmiah/clusterkit/raftstore/lease"
 	"github.com/skshohagmiah/clusterkit/ring"
 )
 

@@ -14,7 +14,7 @@ import (
 	"net/http"
 	"sync"
 
-	"github.com/skshohagmiah/clusterkit/internal/control/topology"
+	"github.com/skshohagmiah/clusterkit/internal/topology"
 )
 
 // appServers is the set of the application's servers on one node. The zero value is empty.

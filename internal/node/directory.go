@@ -11,11 +11,11 @@ import (
 	"sync/atomic"
 
 	"github.com/skshohagmiah/clusterkit/gossip"
-	"github.com/skshohagmiah/clusterkit/internal/control/fsm"
-	"github.com/skshohagmiah/clusterkit/internal/control/lease"
-	"github.com/skshohagmiah/clusterkit/internal/control/topology"
+	"github.com/skshohagmiah/clusterkit/internal/topology"
 	"github.com/skshohagmiah/clusterkit/internal/transport/peer"
 	"github.com/skshohagmiah/clusterkit/raftstore"
+	"github.com/skshohagmiah/clusterkit/raftstore/fsm"
+	"github.com/skshohagmiah/clusterkit/raftstore/lease"
 )
 
 // directory looks up the addresses, the IDs and the liveness of the other nodes. It is safe for concurrent use.

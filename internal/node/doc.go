@@ -25,7 +25,7 @@
 // terminates the node: it releases its lease, cancels all tasks, waits for them, and finally unlocks DataDir.
 //
 // The loops in this package collect observations and execute actions. The decisions are made in
-// three packages under internal/control:
+// three packages:
 //
 //   - membership decides when to register, leave, shut down and campaign.
 //   - admission decides which proposed commands the leader commits.

@@ -11,8 +11,8 @@ import (
 	"time"
 
 	"github.com/skshohagmiah/clusterkit/internal/config"
-	"github.com/skshohagmiah/clusterkit/internal/control/fsm"
 	"github.com/skshohagmiah/clusterkit/internal/testutil/fuzz"
+	"github.com/skshohagmiah/clusterkit/raftstore/fsm"
 )
 
 // FuzzHTTP sends arbitrary loopback requests to a running node. Each response must be a success or a

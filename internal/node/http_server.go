@@ -10,12 +10,12 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/skshohagmiah/clusterkit/hooks/inflight"
 	ckhttp "github.com/skshohagmiah/clusterkit/http"
 	"github.com/skshohagmiah/clusterkit/internal/auth/certs"
 	"github.com/skshohagmiah/clusterkit/internal/auth/httpauth"
-	"github.com/skshohagmiah/clusterkit/internal/control/inflight"
-	"github.com/skshohagmiah/clusterkit/internal/control/topology"
 	"github.com/skshohagmiah/clusterkit/internal/node/listen"
+	"github.com/skshohagmiah/clusterkit/internal/topology"
 	"github.com/skshohagmiah/clusterkit/internal/transport/connlimit"
 	"github.com/skshohagmiah/clusterkit/internal/transport/netutil"
 )

@@ -5,8 +5,8 @@ import (
 	"slices"
 	"sync"
 
-	"github.com/skshohagmiah/clusterkit/internal/control/fsm"
-	"github.com/skshohagmiah/clusterkit/internal/control/topology"
+	"github.com/skshohagmiah/clusterkit/internal/topology"
+	"github.com/skshohagmiah/clusterkit/raftstore/fsm"
 )
 
 // leaderSearch chooses where a node sends its proposals while Raft has not told it the leader, as when it joins.

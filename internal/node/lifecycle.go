@@ -4,8 +4,8 @@ import (
 	"errors"
 	"sync"
 
-	"github.com/skshohagmiah/clusterkit/internal/control/membership"
-	"github.com/skshohagmiah/clusterkit/internal/control/topology"
+	"github.com/skshohagmiah/clusterkit/internal/node/membership"
+	"github.com/skshohagmiah/clusterkit/internal/topology"
 )
 
 // state is the phase of a node's lifecycle.

@@ -10,9 +10,9 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/skshohagmiah/clusterkit/internal/control/inflight"
+	"github.com/skshohagmiah/clusterkit/hooks/inflight"
+	"github.com/skshohagmiah/clusterkit/http/route"
 	"github.com/skshohagmiah/clusterkit/internal/transport/keyed"
-	"github.com/skshohagmiah/clusterkit/internal/workload/route"
 )
 
 // mount admits the application's requests: those of its handler on HTTPAddr, and those of its own servers.

@@ -3,7 +3,7 @@ package node
 import (
 	"testing"
 
-	"github.com/skshohagmiah/clusterkit/internal/control/topology"
+	"github.com/skshohagmiah/clusterkit/internal/topology"
 )
 
 func TestPositionSource_OmitsAPartitionWhoseCallbackPanics(t *testing.T) {

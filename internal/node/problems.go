@@ -5,10 +5,10 @@ import (
 	"slices"
 	"time"
 
-	"github.com/skshohagmiah/clusterkit/internal/control/fsm"
-	"github.com/skshohagmiah/clusterkit/internal/control/topology"
+	"github.com/skshohagmiah/clusterkit/hooks/failures"
+	"github.com/skshohagmiah/clusterkit/internal/topology"
 	"github.com/skshohagmiah/clusterkit/internal/util/wakeup"
-	"github.com/skshohagmiah/clusterkit/internal/workload/failures"
+	"github.com/skshohagmiah/clusterkit/raftstore/fsm"
 )
 
 // problemInterval is the time between two checks of a node's own problems, and so the least time between two reports.

@@ -4,8 +4,8 @@ import (
 	"errors"
 	"testing"
 
-	"github.com/skshohagmiah/clusterkit/internal/control/fsm"
-	"github.com/skshohagmiah/clusterkit/internal/control/topology"
+	"github.com/skshohagmiah/clusterkit/internal/topology"
+	"github.com/skshohagmiah/clusterkit/raftstore/fsm"
 )
 
 // TestPropose_TrustsOnlyLeaderResponse checks that a result from any node but the leader counts as an

@@ -5,7 +5,7 @@ import (
 	"time"
 
 	ckhttp "github.com/skshohagmiah/clusterkit/http"
-	"github.com/skshohagmiah/clusterkit/internal/control/topology"
+	"github.com/skshohagmiah/clusterkit/internal/topology"
 )
 
 // TestReady_NewNodeWaitsForReplicas checks that a new node is not ready until every partition has

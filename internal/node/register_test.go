@@ -5,9 +5,9 @@ import (
 	"fmt"
 	"testing"
 
-	"github.com/skshohagmiah/clusterkit/internal/control/fsm"
 	"github.com/skshohagmiah/clusterkit/internal/node"
 	"github.com/skshohagmiah/clusterkit/internal/version"
+	"github.com/skshohagmiah/clusterkit/raftstore/fsm"
 )
 
 func TestRegister_LeaderRefusesReleaseWithoutClusterVersion(t *testing.T) {

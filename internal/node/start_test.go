@@ -9,7 +9,7 @@ import (
 	"time"
 
 	"github.com/skshohagmiah/clusterkit"
-	"github.com/skshohagmiah/clusterkit/internal/control/topology"
+	"github.com/skshohagmiah/clusterkit/internal/topology"
 )
 
 // TestReady_AllowsSequentialStartup checks that each of the InitialMembers becomes ready before the

@@ -4,7 +4,7 @@ import (
 	"fmt"
 	"testing"
 
-	"github.com/skshohagmiah/clusterkit/internal/control/membership"
+	"github.com/skshohagmiah/clusterkit/internal/node/membership"
 )
 
 func TestStop_ReleasesLeaseBeforeHooksUnlessAlone(t *testing.T) {

@@ -20,7 +20,7 @@ import (
 // It reports that to internal/node, which connects the two. The entry "x/..." stands for x and all packages below that
 // directory, which may import each other.
 var layers = []layer{
-	{name: "harness", avoids: "internal/...", rows: []string{ // It tests the library from outside.
+	{name: "harness", only: publicAPI + "  examples/...", rows: []string{ // It tests the library from outside.
 		"bench/...",
 		"internal/lab/...",
 	}},
@@ -40,7 +40,7 @@ var layers = []layer{
 		".",
 		"internal/node",
 		"internal/node/join",
-		"internal/node/listen  internal/workload/route",
+		"internal/node/listen  http/route",
 		"internal/config",
 	}},
 
@@ -79,16 +79,20 @@ var layers = []layer{
 
 	{name: "data path", rows: []string{
 		"internal/tablehost",
-		"internal/control/ownership",
+		"hooks/ownership",
 	}},
 	{name: "components", rows: []string{
 		components + "  client",
 		"raftstore/internal/disk  raftstore/internal/transport",
 	}},
+	{name: "parts of components", rows: []string{
+		"http/httpjson  replica/tablebackup",
+		"hooks/failures  internal/status/health",
+		"hooks/inflight  hooks/revocation  rebalance/load  " +
+			"internal/status/events  internal/status/failover  internal/status/history",
+	}},
 	{name: "support", dir: "internal", rows: []string{
-		"codec  httpjson  tablebackup  transport/pool",
-		"control/health  workload/failures",
-		"control/events  control/failover  control/history  control/inflight  control/revocation  load",
+		"codec  transport/pool",
 		"transport/rpc  transport/streams  transport/tunnel  transport/jsonstream",
 		"auth/...",
 		"transport/connlimit  transport/dial  transport/rawconn  transport/timelimit",
@@ -97,17 +101,18 @@ var layers = []layer{
 	}},
 	{name: "decisions", pure: true, rows: []string{
 		"rebalance/placement  rebalance/primaries  replica/lock/internal/queue",
-		"internal/control/admission  internal/control/membership  internal/control/quiesce",
-		"internal/control/fsm",
-		"internal/control/topology  internal/outcome  http/api",
+		"raftstore/admission  internal/node/membership  hooks/quiesce",
+		"raftstore/fsm",
+		"internal/topology  internal/outcome  http/api",
 		"topology  ring  ring/hashring",
 		"internal/version  internal/util/textcheck",
 	}},
 }
 
 const (
-	components = "gossip  raftstore  rebalance  hooks  http  internal/control/lease  internal/transport/peer"
-	publicAPI  = ".  cache  client  clustertest  http/api  replica/...  ring  topology"
+	components = "gossip  raftstore  rebalance  hooks  http  raftstore/lease  internal/transport/peer"
+	publicAPI  = ".  cache  client  clustertest  http/api  ring  topology  " +
+		"replica  replica/lock  replica/statemachine/..."
 
 	// impure has the imports that bring I/O, randomness, logging or concurrency.
 	impure = "context  crypto/rand  golang.org/x/sys/...  log/...  math/rand/...  net/...  os/...  sync/...  syscall"
@@ -120,7 +125,7 @@ var owners = []owner{
 	// One package wraps each large library, so an upgrade concerns only that package. Benchmarks build other systems.
 	{"github.com/hashicorp/memberlist", "gossip  bench/..."},
 	{"github.com/hashicorp/raft-boltdb/...  go.etcd.io/bbolt/...", "raftstore/internal/disk  bench/..."},
-	{"github.com/hashicorp/...", "raftstore/...  bench/..."},
+	{"github.com/hashicorp/...", "raftstore  raftstore/internal/...  bench/..."},
 	{"github.com/buraksezer/consistent", "ring/hashring  bench/..."},
 	{"github.com/cockroachdb/pebble/...", "replica/internal/storage/...  bench/...  examples/..."},
 	{"github.com/maypok86/otter/...", "cache"},
@@ -130,12 +135,12 @@ var owners = []owner{
 	// These belong to the application. The first two register handlers on its default mux.
 	{"expvar  net/http/pprof  go.opentelemetry.io/otel/sdk/...", "bench/...  examples/..."},
 	// Tracing is off unless an option sets a provider. A route starts no span, and only passes the provider on.
-	{"go.opentelemetry.io/otel", "internal/workload/route  bench/...  examples/..."},
+	{"go.opentelemetry.io/otel", "http/route  bench/...  examples/..."},
 
 	{"testing/...", "bench/...  examples/...  internal/lab/...  internal/testutil/...  clustertest  " +
 		"replica/statemachine/machinetest"},
 	// These packages pass memory to system calls.
-	{"unsafe", "internal/control/lease  internal/transport/rawconn  internal/util/fsutil  replica/internal/wal"},
+	{"unsafe", "raftstore/lease  internal/transport/rawconn  internal/util/fsutil  replica/internal/wal"},
 	{modulePath + "/internal/node/join  " + modulePath + "/internal/node/listen", "internal/node/..."},
 }
 
@@ -177,7 +182,7 @@ func TestLayers_CatchEachKindOfViolation(t *testing.T) {
 		{"tables in a cache", "cache/a.go", importOf("replica"), "not in a lower row"},
 		{"engine in a client", "replica/internal/router/a.go", importOf("replica/internal/engine"), "lower row"},
 		{"hooks in tables", "replica/internal/service/a.go", importOf("hooks"), "must not use"},
-		{"harness", "bench/a.go", importOf("internal/control/fsm"), "must not use"},
+		{"harness", "bench/a.go", importOf("raftstore/fsm"), "must not use"},
 		{"example", "examples/kv/a.go", importOf("gossip"), "must not use"},
 		{"I/O", "ring/a.go", `import "net/http"`, "is not pure"},
 		{"indirect I/O", "replica/internal/engine/a.go", importOf("internal/util/fsutil"), "is not pure"},
@@ -186,7 +191,7 @@ func TestLayers_CatchEachKindOfViolation(t *testing.T) {
 		{"library", "hooks/a.go", `import "github.com/hashicorp/raft"`, "belongs to"},
 		{"debug handlers", "http/a.go", `import _ "net/http/pprof"`, "belongs to"},
 		{"testing", "http/a.go", `import "testing"`, "belongs to"},
-		{"unsafe", "internal/workload/route/a.go", `import "unsafe"`, "belongs to"},
+		{"unsafe", "http/route/a.go", `import "unsafe"`, "belongs to"},
 		{"part of the node", "a.go", importOf("internal/node/join"), "belongs to"},
 		{"new package", "gossip/new/a.go", "var v int", "is in no layer"},
 		{"deleted package", "hooks/code.go", "", "has no package"},

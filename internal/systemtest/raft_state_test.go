@@ -2,8 +2,8 @@ package systemtest
 
 import (
 	"github.com/skshohagmiah/clusterkit"
-	"github.com/skshohagmiah/clusterkit/internal/control/topology"
 	"github.com/skshohagmiah/clusterkit/internal/tablehost"
+	"github.com/skshohagmiah/clusterkit/internal/topology"
 )
 
 // raftState returns the node's latest topology with the bookkeeping that Snapshot hides.

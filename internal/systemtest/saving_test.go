@@ -15,7 +15,7 @@ import (
 
 	"github.com/skshohagmiah/clusterkit"
 	"github.com/skshohagmiah/clusterkit/cache"
-	"github.com/skshohagmiah/clusterkit/internal/control/revocation"
+	"github.com/skshohagmiah/clusterkit/hooks/revocation"
 	"github.com/skshohagmiah/clusterkit/internal/testutil/bubble"
 	"github.com/skshohagmiah/clusterkit/internal/util/wakeup"
 	"github.com/skshohagmiah/clusterkit/replica"

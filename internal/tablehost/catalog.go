@@ -5,7 +5,7 @@ import (
 	"maps"
 
 	"github.com/skshohagmiah/clusterkit/http/api"
-	"github.com/skshohagmiah/clusterkit/internal/control/topology"
+	"github.com/skshohagmiah/clusterkit/internal/topology"
 )
 
 // ListTables returns an element for each of t.Tables, without sizes and rates. The caller owns the result.

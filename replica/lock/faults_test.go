@@ -11,11 +11,11 @@ import (
 
 	"github.com/skshohagmiah/clusterkit"
 	"github.com/skshohagmiah/clusterkit/client"
-	"github.com/skshohagmiah/clusterkit/internal/tablebackup"
 	"github.com/skshohagmiah/clusterkit/internal/testutil/leasetest"
 	"github.com/skshohagmiah/clusterkit/internal/testutil/simnet"
 	"github.com/skshohagmiah/clusterkit/replica"
 	"github.com/skshohagmiah/clusterkit/replica/lock/internal/queue"
+	"github.com/skshohagmiah/clusterkit/replica/tablebackup"
 )
 
 func TestMemberFailure_ReleasesLocksAfterTheirContextsEnd(t *testing.T) {

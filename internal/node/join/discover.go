@@ -14,7 +14,7 @@ import (
 
 	ckhttp "github.com/skshohagmiah/clusterkit/http"
 	"github.com/skshohagmiah/clusterkit/internal/config"
-	"github.com/skshohagmiah/clusterkit/internal/control/membership"
+	"github.com/skshohagmiah/clusterkit/internal/node/membership"
 )
 
 // discovery is the state of a node that finds its InitialMembers through JoinAddr.

@@ -40,7 +40,7 @@ var mutations = []mutation{
 	},
 	{
 		defect: "a volatile node is ready after a restart, before it has any data",
-		edits:  []edit{{"internal/control/fsm/apply_node.go", "!sameDataDir || lostData ||", "!sameDataDir ||"}},
+		edits:  []edit{{"raftstore/fsm/apply_node.go", "!sameDataDir || lostData ||", "!sameDataDir ||"}},
 		cell:   "volatile-hooks/rolling-restart/2-nodes", symptom: "lose their data",
 	},
 	{
@@ -55,7 +55,7 @@ var mutations = []mutation{
 	},
 	{
 		defect: "requests do not count as load",
-		edits:  []edit{{"internal/load/meter.go", "m.add(partition, key, unitsPerRequest)", ""}},
+		edits:  []edit{{"rebalance/load/meter.go", "m.add(partition, key, unitsPerRequest)", ""}},
 		cell:   "tables/load-shift/3-nodes", symptom: "the calls count as load",
 	},
 	{
@@ -67,17 +67,17 @@ var mutations = []mutation{
 		defect: "a node that is down loses its replicas without a replacement",
 		edits: []edit{
 			{
-				"internal/control/topology/spare.go",
+				"internal/topology/spare.go",
 				"if r == nil || (absence", "if r == nil || !t.Active(nodeID) || (absence",
 			},
-			{"internal/control/fsm/former.go", "if n.State == topology.NodeDown &&", "if false &&"},
+			{"raftstore/fsm/former.go", "if n.State == topology.NodeDown &&", "if false &&"},
 		},
 		cell: "tables/two-machines/2-nodes", symptom: lostWrites,
 	},
 	{
 		defect: "an election ignores the positions",
 		edits: []edit{{
-			"internal/control/fsm/election.go",
+			"raftstore/fsm/election.go",
 			"d.resume(p, d.newestReplica(p))",
 			`for i := range p.Replicas {
 				p.Replicas[i].Position, p.Replicas[i].Committed = topology.Position{}, topology.Position{}
@@ -89,37 +89,37 @@ var mutations = []mutation{
 	{
 		defect: "an election trusts an in-sync replica with an older disk",
 		edits: []edit{{
-			"internal/control/topology/election.go",
+			"internal/topology/election.go",
 			"(shouldHaveAllWrites && !p.isOutdated(&r))", "shouldHaveAllWrites",
 		}},
 		cell: "durable-hooks/older-than-learner/3-nodes", symptom: "not true that a partition waits",
 	},
 	{
 		defect: "nothing names a disk that has lost acknowledged entries",
-		edits:  []edit{{"internal/control/fsm/election.go", "d.mutableNode(n).Rollbacks++", ""}},
+		edits:  []edit{{"raftstore/fsm/election.go", "d.mutableNode(n).Rollbacks++", ""}},
 		cell:   "tables/forgetful-disk/3-nodes", symptom: "no warning says",
 	},
 	{
 		defect: "nodes that stop together take the last copy with them",
 		edits: []edit{{
-			"internal/control/fsm/stopping.go", "return n != stopping && AcceptsReplicas(n) &&", "return false &&",
+			"raftstore/fsm/stopping.go", "return n != stopping && AcceptsReplicas(n) &&", "return false &&",
 		}},
 		cell: "volatile-hooks/stop-copies/3-nodes", symptom: lostWrites,
 	},
 	{
 		defect: "the last nodes of a cluster fail to hand over to one that has no quorum",
-		edits:  []edit{{"internal/control/membership/peers.go", "= goneVoters > 0 &&", "= false &&"}},
+		edits:  []edit{{"internal/node/membership/peers.go", "= goneVoters > 0 &&", "= false &&"}},
 		cell:   "tables/all-stop-in-turn/5-nodes", symptom: "the shutdown was cut short",
 	},
 	{
 		defect: "a program without data reports a lost disk as a loss of data",
-		edits:  []edit{{"internal/control/topology/storage.go", "return p.InSync() > 0 &&", "return false &&"}},
+		edits:  []edit{{"internal/topology/storage.go", "return p.InSync() > 0 &&", "return false &&"}},
 		cell:   "routes/accept-loss/3-nodes", symptom: "has recorded 1 losses",
 	},
 	{
 		defect: "a move holds back the requests that its handlers wait for",
 		edits: []edit{{
-			"internal/control/quiesce/quiesce.go", "	if r.attempt == nil {",
+			"hooks/quiesce/quiesce.go", "	if r.attempt == nil {",
 			"	r.late.All = true\n	if r.attempt == nil {",
 		}},
 		cell: "routes/rolling-restart/3-nodes", symptom: "has not ended",
@@ -127,21 +127,21 @@ var mutations = []mutation{
 	{
 		defect: "a move does not wait for the job that saves",
 		edits: []edit{{
-			"internal/control/ownership/release.go", "time.Since(r.jobsCanceledAt) < grace", "grace < 0",
+			"hooks/ownership/release.go", "time.Since(r.jobsCanceledAt) < grace", "grace < 0",
 		}},
 		cell: "late-saves/drain/3-nodes", symptom: "has lost unsaved changes",
 	},
 	{
 		defect: "an interrupted handler completes its response",
 		edits: []edit{{
-			"internal/workload/route/response.go", "func (r *response) fail() {",
+			"http/route/response.go", "func (r *response) fail() {",
 			"func (r *response) fail() {\n	if r.flushed {\n		r.done = true\n		return\n	}",
 		}},
 		cell: "routes/hang-two-of-five/5-nodes", symptom: "looks complete",
 	},
 	{
 		defect: "a job starts while its predecessor rides through",
-		edits:  []edit{{"internal/control/topology/straggler.go", "found && s.Delays(kind)", "found && false"}},
+		edits:  []edit{{"internal/topology/straggler.go", "found && s.Delays(kind)", "found && false"}},
 		cell:   "jobs/hang-leader/3-nodes", symptom: "there are two holders",
 	},
 	{
@@ -162,19 +162,19 @@ var mutations = []mutation{
 	{
 		defect: "a primary marks its last successor out of sync",
 		edits: []edit{{
-			"internal/control/topology/settings.go", "countFunc(p.Replicas, remains) < t.MinInSyncReplicas(p)",
+			"internal/topology/settings.go", "countFunc(p.Replicas, remains) < t.MinInSyncReplicas(p)",
 			"countFunc(p.Replicas, remains) < 1",
 		}},
 		cell: "durable-hooks/stores-pause-in-turn/3-nodes", symptom: "no partition is offline",
 	},
 	{
 		defect: "a store that has missed a write gets the next one",
-		edits:  []edit{{"internal/control/fsm/transition.go", "if needsNewCopy &&", "if false && needsNewCopy &&"}},
+		edits:  []edit{{"raftstore/fsm/transition.go", "if needsNewCopy &&", "if false && needsNewCopy &&"}},
 		cell:   "durable-hooks/store-blocked/3-nodes", symptom: "not true that under 1 % of the writes wait",
 	},
 	{
 		defect: "writes keep waiting for a slow store",
-		edits:  []edit{{"internal/control/ownership/followers.go", "return f.cost == maxCost", "return false"}},
+		edits:  []edit{{"hooks/ownership/followers.go", "return f.cost == maxCost", "return false"}},
 		cell:   "durable-hooks/store-slow/3-nodes", symptom: "not true that under 1 % of the writes wait",
 	},
 	{
@@ -195,14 +195,14 @@ var mutations = []mutation{
 		defect: "the restore of one table ends the locks in another",
 		// The original cause was a shift of the partitions' clocks, and no code for that is left.
 		edits: []edit{{
-			"internal/control/fsm/restore_tables.go", "d.next.PublishedRestore = c.ID",
+			"raftstore/fsm/restore_tables.go", "d.next.PublishedRestore = c.ID",
 			`d.next.PublishedRestore = c.ID; d.recordDrop(topology.DroppedTable{Name: "locks", Index: d.index})`,
 		}},
 		cell: "tables/restore/3-nodes", symptom: "a second caller of a held lock",
 	},
 	{
 		defect: "a loss of quorum is not reported as an outage",
-		edits:  []edit{{"internal/control/failover/quorum.go", "if q.expiresAt.IsZero() ||", "if true ||"}},
+		edits:  []edit{{"internal/status/failover/quorum.go", "if q.expiresAt.IsZero() ||", "if true ||"}},
 		cell:   "tables/lost-quorum/3-nodes", symptom: "reports the outage",
 	},
 	{
@@ -220,7 +220,7 @@ var mutations = []mutation{
 	},
 	{
 		defect: "health ignores a node that cannot be dialed",
-		edits:  []edit{{"internal/control/health/health.go", " serviceProblems(t, seen),", ""}},
+		edits:  []edit{{"internal/status/health/health.go", " serviceProblems(t, seen),", ""}},
 		cell:   "routes/cut-between-followers/5-nodes", symptom: "reports a healthy cluster",
 	},
 	{

@@ -11,7 +11,7 @@ import (
 	"time"
 
 	"github.com/skshohagmiah/clusterkit"
-	"github.com/skshohagmiah/clusterkit/internal/control/membership"
+	"github.com/skshohagmiah/clusterkit/internal/node/membership"
 )
 
 // deployment places identical nodes behind one DNS name. In DNS answers, host n is 10.0.0.n,

@@ -12,7 +12,7 @@ import (
 
 	"github.com/skshohagmiah/clusterkit"
 	ckhttp "github.com/skshohagmiah/clusterkit/http"
-	"github.com/skshohagmiah/clusterkit/internal/control/topology"
+	"github.com/skshohagmiah/clusterkit/internal/topology"
 )
 
 // logRecorder collects a node's log at the default level.

@@ -5,7 +5,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/skshohagmiah/clusterkit/internal/control/lease"
+	"github.com/skshohagmiah/clusterkit/raftstore/lease"
 )
 
 // Each runs test in two subtests, with the default and the lowest value of Failover.MinLease. It does not call

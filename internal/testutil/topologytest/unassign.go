@@ -3,7 +3,7 @@ package topologytest
 import (
 	"fmt"
 
-	"github.com/skshohagmiah/clusterkit/internal/control/topology"
+	"github.com/skshohagmiah/clusterkit/internal/topology"
 )
 
 // CheckUnassignments verifies that partition i has lost no durable replica without a reason, between a topology and

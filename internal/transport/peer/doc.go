@@ -6,10 +6,10 @@
 //	'R'   Raft                 raftstore
 //	'C'   RPCs in JSON         Server
 //	'L'   crash link           gossip
-//	'l'   lease protocol       internal/control/lease
+//	'l'   lease protocol       raftstore/lease
 //	'A'   application data     internal/transport/streams
 //	'T'   a forwarded client   internal/transport/tunnel
-//	'H'   routed requests      internal/workload/route
+//	'H'   routed requests      http/route
 //
 // For example, the leader opens a lease stream to node-3 by dialing its RaftAddr, and sending 'l', the tag and the
 // version. The port of node-3 reads these 18 bytes, and hands the connection to package lease.

@@ -14,14 +14,14 @@ import (
 	"testing/iotest"
 	"time"
 
-	"github.com/skshohagmiah/clusterkit/internal/control/failover"
-	"github.com/skshohagmiah/clusterkit/internal/control/fsm"
-	"github.com/skshohagmiah/clusterkit/internal/control/topology"
-	"github.com/skshohagmiah/clusterkit/internal/load"
+	"github.com/skshohagmiah/clusterkit/internal/status/failover"
 	"github.com/skshohagmiah/clusterkit/internal/testutil/bubble"
 	"github.com/skshohagmiah/clusterkit/internal/testutil/golden"
 	"github.com/skshohagmiah/clusterkit/internal/testutil/simnet"
+	"github.com/skshohagmiah/clusterkit/internal/topology"
 	"github.com/skshohagmiah/clusterkit/internal/version"
+	"github.com/skshohagmiah/clusterkit/raftstore/fsm"
+	"github.com/skshohagmiah/clusterkit/rebalance/load"
 )
 
 func TestPreamble_MatchesTheGoldenFiles(t *testing.T) {
@@ -46,7 +46,7 @@ func TestCalls_MatchTheGoldenFiles(t *testing.T) {
 		Result: []byte("7"), Error: &wireError{Kind: fsm.OutcomeUnavailable, Message: "text", Leader: "node-2"},
 	})
 	golden.JSON(t, "testdata/v18-proposal.json", proposal{Format: 3, Entry: []byte("{}")})
-	golden.Constants(t, "testdata/v18-outcomes.golden", "../../control/fsm/outcome.go", "Outcome")
+	golden.Constants(t, "testdata/v18-outcomes.golden", "../../../raftstore/fsm/outcome.go", "Outcome")
 	golden.JSON(t, "testdata/v18-identity.json", Identity{
 		NodeID: "node-1", UUID: "u-1", Incarnation: 7, GossipAddr: "10.0.0.1:10001",
 		Splits: true, SplitObstacle: "no Prune", MinLease: time.Second, Stopping: true,
@@ -57,7 +57,7 @@ func TestCalls_MatchTheGoldenFiles(t *testing.T) {
 	})
 	golden.JSON(t, "testdata/v18-serving.json", ServingRequest{Version: 9, Partitions: []int{0, 5}})
 	golden.JSON(t, "testdata/v18-failover.json", failover.ID{Node: "node-3", Version: 9})
-	golden.Constants(t, "testdata/v18-origins.golden", "../../control/failover/failover.go", "Origin")
+	golden.Constants(t, "testdata/v18-origins.golden", "../../status/failover/failover.go", "Origin")
 	golden.JSON(t, "testdata/v18-timing.json", failover.Timing{
 		MeasuredBy: "node-1", Origin: failover.OriginLastContact, Detected: 1, Committed: 2, Served: 3, IsServed: true,
 	})

@@ -11,8 +11,8 @@ import (
 	"strings"
 	"sync"
 
-	"github.com/skshohagmiah/clusterkit/internal/control/fsm"
 	"github.com/skshohagmiah/clusterkit/internal/transport/netutil"
+	"github.com/skshohagmiah/clusterkit/raftstore/fsm"
 )
 
 // Security provides mutual TLS for a port. The preamble is sent inside TLS, so an unauthenticated

@@ -3,7 +3,7 @@ package pool
 import (
 	"time"
 
-	"github.com/skshohagmiah/clusterkit/internal/control/topology"
+	"github.com/skshohagmiah/clusterkit/internal/topology"
 )
 
 // Timeouts count ticks, not elapsed time. A ticker drops ticks while this process is paused, so the pause does not

@@ -3,7 +3,7 @@ package pool
 import (
 	"testing"
 
-	"github.com/skshohagmiah/clusterkit/internal/control/topology"
+	"github.com/skshohagmiah/clusterkit/internal/topology"
 )
 
 func TestState_Next(t *testing.T) {

@@ -9,8 +9,8 @@ import (
 
 	"github.com/hashicorp/raft"
 
-	"github.com/skshohagmiah/clusterkit/internal/control/topology"
 	"github.com/skshohagmiah/clusterkit/internal/testutil/fuzz"
+	"github.com/skshohagmiah/clusterkit/internal/topology"
 )
 
 // FuzzChecksum checks that stripChecksum accepts exactly the entries that appendChecksum produces.

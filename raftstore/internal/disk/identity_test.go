@@ -7,8 +7,8 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/skshohagmiah/clusterkit/internal/control/topology"
 	"github.com/skshohagmiah/clusterkit/internal/testutil/filemode"
+	"github.com/skshohagmiah/clusterkit/internal/topology"
 )
 
 // beginRun reads an identity and increments its incarnation, as a starting node does.

@@ -11,7 +11,7 @@ import (
 	"maps"
 	"slices"
 
-	"github.com/skshohagmiah/clusterkit/internal/control/topology"
+	"github.com/skshohagmiah/clusterkit/internal/topology"
 )
 
 const (

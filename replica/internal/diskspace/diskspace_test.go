@@ -3,7 +3,7 @@ package diskspace
 import (
 	"testing"
 
-	"github.com/skshohagmiah/clusterkit/internal/control/topology"
+	"github.com/skshohagmiah/clusterkit/internal/topology"
 )
 
 func TestSpace_ReportsRarelyAndBeforeTheDiskIsFull(t *testing.T) {

@@ -1,6 +1,6 @@
 package reconcile
 
-import "github.com/skshohagmiah/clusterkit/internal/control/topology"
+import "github.com/skshohagmiah/clusterkit/internal/topology"
 
 // MaxIsolatedAttempts is the number of deaths during isolated calls after which a key is parked.
 const MaxIsolatedAttempts = 3

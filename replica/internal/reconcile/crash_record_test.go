@@ -3,7 +3,7 @@ package reconcile
 import (
 	"testing"
 
-	"github.com/skshohagmiah/clusterkit/internal/control/topology"
+	"github.com/skshohagmiah/clusterkit/internal/topology"
 )
 
 func TestCrashRecord_CountsOnlyCallsWhoseProcessHasDied(t *testing.T) {

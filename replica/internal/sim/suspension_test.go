@@ -1,8 +1,8 @@
 package sim
 
 import (
-	"github.com/skshohagmiah/clusterkit/internal/control/fsm"
-	"github.com/skshohagmiah/clusterkit/internal/control/topology"
+	"github.com/skshohagmiah/clusterkit/internal/topology"
+	"github.com/skshohagmiah/clusterkit/raftstore/fsm"
 )
 
 // laggingNodes returns the IDs of the nodes that miss the writes of most primaries, or are unfit and still miss any.

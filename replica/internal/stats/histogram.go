@@ -4,7 +4,7 @@ import (
 	"math/bits"
 	"time"
 
-	"github.com/skshohagmiah/clusterkit/internal/load"
+	"github.com/skshohagmiah/clusterkit/rebalance/load"
 )
 
 // The upper bounds of a histogram's buckets double from firstBucketBound to about 17 s. One more bucket has

@@ -2,7 +2,7 @@ package stats
 
 import (
 	"github.com/skshohagmiah/clusterkit/http/api"
-	"github.com/skshohagmiah/clusterkit/internal/control/topology"
+	"github.com/skshohagmiah/clusterkit/internal/topology"
 )
 
 // reportResponse is a node's report, or the reason why there is none.

@@ -7,7 +7,7 @@ import (
 	"strings"
 
 	"github.com/skshohagmiah/clusterkit/internal/codec"
-	"github.com/skshohagmiah/clusterkit/internal/control/topology"
+	"github.com/skshohagmiah/clusterkit/internal/topology"
 	"github.com/skshohagmiah/clusterkit/replica/internal/rawtable"
 	"github.com/skshohagmiah/clusterkit/replica/internal/tableerr"
 )

@@ -1,6 +1,6 @@
 package tablestate
 
-import "github.com/skshohagmiah/clusterkit/internal/control/fsm"
+import "github.com/skshohagmiah/clusterkit/raftstore/fsm"
 
 // Revisions
 //

@@ -3,7 +3,7 @@ package lag
 import (
 	"time"
 
-	"github.com/skshohagmiah/clusterkit/internal/control/fsm"
+	"github.com/skshohagmiah/clusterkit/raftstore/fsm"
 )
 
 // membershipRetryInterval is how long the primary waits before it repeats a request.

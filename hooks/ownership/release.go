@@ -1,0 +1,248 @@
+package ownership
+
+import (
+	"cmp"
+	"context"
+	"math/rand/v2"
+	"slices"
+	"time"
+
+	"github.com/skshohagmiah/clusterkit/hooks/inflight"
+	"github.com/skshohagmiah/clusterkit/hooks/quiesce"
+	"github.com/skshohagmiah/clusterkit/internal/topology"
+	"github.com/skshohagmiah/clusterkit/internal/util/wakeup"
+	"github.com/skshohagmiah/clusterkit/raftstore/fsm"
+)
+
+// A release looks at its holds often right after it has changed something, because short requests end then, and new
+// ones may be waiting. It looks less often while it waits for long ones.
+const (
+	minReleasePoll = time.Millisecond
+	maxReleasePoll = 50 * time.Millisecond
+)
+
+// unwritableGrace limits the requests of a primary whose disk is full or stuck. They may be waiting for that disk, and
+// the partition accepts no writes until it has moved.
+const unwritableGrace = 3 * time.Second
+
+// Limits says how much time a release has. A release asks repeatedly, because the node may begin to stop.
+type Limits struct {
+	// DefaultGrace is the grace period of the routes and jobs for which the application has set none.
+	DefaultGrace time.Duration
+	// Deadline is when the release cancels all requests, or zero.
+	Deadline time.Time
+	// Withdrawal is when load balancers no longer use the stopping node, or zero.
+	Withdrawal time.Time
+}
+
+// gate admits the requests of a partition that is being released. holdSet.mu guards its fields.
+type gate struct {
+	session  uint64 // of the move; 0 for a stopping node
+	heldBack quiesce.Routes
+	// isShut is true once the release has ended. Requests then wait for the next owner instead.
+	isShut bool
+	// holds has the holds that the release has not yet seen end.
+	holds []*Hold
+}
+
+// release executes the decisions of a quiesce.Release.
+type release struct {
+	manager *Manager
+	gate    *gate
+	limits  func() Limits
+	// isPatient returns the current value of quiesce.Observation.Patient.
+	isPatient      func() bool
+	began          time.Time
+	jobsCanceledAt time.Time // zero until then
+}
+
+// Release ends the holds of p, whose move must be in StageRelease in the published topology. Package quiesce describes
+// the steps. Afterwards the partition admits no request until the move ends. Cancel ctx if the move is aborted; the
+// requests then continue.
+func (m *Manager) Release(ctx context.Context, p *topology.Partition, limits func() Limits) {
+	g := &gate{session: p.Move.Session}
+	m.holds.mu.Lock()
+	if later := m.holds.gates[p.Index]; later != nil && later.session > g.session {
+		m.holds.mu.Unlock()
+		return
+	}
+	m.holds.gates[p.Index] = g
+	v := m.view.Load()
+	for h := range m.holds.holds {
+		if h.uses(v, p.Index) {
+			g.holds = append(g.holds, h)
+		}
+	}
+	m.holds.mu.Unlock()
+
+	isPatient := func() bool {
+		self := m.Topology().Node(m.config.NodeID)
+		isOptional := p.Move.Reason == topology.ReasonBalance || p.Move.Reason == topology.ReasonLoad ||
+			p.Move.Reason == topology.ReasonSingleton
+		return isOptional && self != nil && fsm.CanStayPrimary(self)
+	}
+	limits = m.shortenIfUnwritable(limits)
+	(&release{manager: m, gate: g, limits: limits, isPatient: isPatient, began: time.Now()}).run(ctx)
+}
+
+// shortenIfUnwritable returns limits whose deadline is at most unwritableGrace after they first see that this node
+// cannot write. The result is not safe for concurrent use.
+func (m *Manager) shortenIfUnwritable(limits func() Limits) func() Limits {
+	var deadline time.Time
+	return func() Limits {
+		self := m.Topology().Node(m.config.NodeID)
+		if deadline.IsZero() && self != nil && self.Impaired() &&
+			(self.Impairment == topology.ImpairmentDiskFull || self.Suspension.Fitness() == topology.Stuck) {
+			deadline = time.Now().Add(unwritableGrace)
+		}
+		l := limits()
+		if !deadline.IsZero() && (l.Deadline.IsZero() || deadline.Before(l.Deadline)) {
+			l.Deadline = deadline
+		}
+		return l
+	}
+}
+
+// CancelJobs cancels the jobs of a stopping node, and lets no other begin. It does not wait.
+func (m *Manager) CancelJobs() {
+	m.holds.mu.Lock()
+	m.holds.refusesJobs = true
+	m.holds.mu.Unlock()
+	cancelHolds(m.holds.filter(func(h *Hold) bool { return !h.isRequest() }))
+}
+
+// ReleaseAll is Release for all partitions that a stopping node still has. When it returns, every hold is canceled,
+// and no other can begin.
+func (m *Manager) ReleaseAll(ctx context.Context, limits func() Limits) {
+	m.CancelJobs()
+	g := new(gate)
+	m.holds.mu.Lock()
+	m.holds.stopGate = g
+	for h := range m.holds.holds {
+		g.holds = append(g.holds, h)
+	}
+	m.holds.mu.Unlock()
+
+	(&release{manager: m, gate: g, limits: limits, isPatient: func() bool { return false }, began: time.Now()}).run(ctx)
+	m.holds.shut(g)
+	cancelHolds(m.holds.filter(anyHold))
+}
+
+// run returns when the holds have ended or were abandoned, or when ctx is done.
+func (r *release) run(ctx context.Context) {
+	steps := quiesce.New()
+	var previous quiesce.Routes
+	changedAt := r.began
+	for {
+		observation, jobs := r.observe()
+		decision := steps.Next(observation)
+		if decision.Done {
+			r.finish(ctx)
+			return
+		}
+		if decision.CancelJobs && r.jobsCanceledAt.IsZero() {
+			r.jobsCanceledAt = time.Now()
+			cancelHolds(jobs)
+		}
+		if held := decision.HeldBack; held.All != previous.All || !slices.Equal(held.Names, previous.Names) {
+			r.holdBack(held, previous)
+			previous, changedAt = held, time.Now()
+			continue
+		}
+		if !wakeup.Sleep(ctx, min(max(time.Since(changedAt)/8, minReleasePoll), maxReleasePoll)) {
+			return
+		}
+	}
+}
+
+// observe returns the state of the holds, and the jobs that have not returned. It forgets the holds that have ended.
+func (r *release) observe() (quiesce.Observation, []*Hold) {
+	limits := r.limits()
+	o := quiesce.Observation{
+		Patient: r.isPatient(), Deadline: quiesce.Never,
+		Random: rand.Float64(), //#nosec G404 -- jitter needs no cryptographic randomness
+	}
+	if !limits.Deadline.IsZero() {
+		o.Deadline = limits.Deadline.Sub(r.began)
+	}
+	o.Withdrawal = limits.Withdrawal.Sub(r.began)
+	var jobs []*Hold
+	r.manager.holds.mu.Lock()
+	defer r.manager.holds.mu.Unlock()
+	o.Now = time.Since(r.began)
+	r.gate.holds = slices.DeleteFunc(r.gate.holds, func(h *Hold) bool {
+		_, isRunning := r.manager.holds.holds[h]
+		if h.isRequest() {
+			o.Requests = append(o.Requests, quiesce.Request{
+				Route: h.workload.Name, Began: h.began.Sub(r.began),
+				Grace: h.request.GracePeriod(limits.DefaultGrace), Ended: !isRunning,
+			})
+		} else if isRunning {
+			jobs = append(jobs, h)
+			grace := cmp.Or(h.jobGrace, limits.DefaultGrace)
+			o.HasJobs = o.HasJobs || r.jobsCanceledAt.IsZero() || time.Since(r.jobsCanceledAt) < grace
+		}
+		return !isRunning
+	})
+	return o, jobs
+}
+
+// holdBack applies a decision to the gate. It wakes the waiting requests if some of them may now begin.
+func (r *release) holdBack(routes, previous quiesce.Routes) {
+	r.manager.holds.mu.Lock()
+	r.gate.heldBack = routes
+	r.manager.holds.mu.Unlock()
+	isAdmitted := func(route string) bool { return !routes.Contains(route) }
+	if (previous.All && !routes.All) || slices.ContainsFunc(previous.Names, isAdmitted) {
+		r.manager.subscribers.Wake()
+	}
+}
+
+// finish cancels the requests that have outlasted their grace periods, and waits for them. It abandons the holds that
+// still remain, so that they do not delay later moves too. The gate holds new requests back until then, because those
+// that find it shut wait only a few seconds for the next owner.
+func (r *release) finish(ctx context.Context) {
+	m := r.manager
+	m.holds.mu.Lock()
+	requests := slices.DeleteFunc(slices.Clone(r.gate.holds), func(h *Hold) bool { return !h.isRequest() })
+	m.holds.mu.Unlock()
+	periods := make([]time.Duration, len(requests))
+	for i, h := range requests {
+		periods[i] = h.request.GracePeriod(inflight.CancelTimeout) // Only an explicit period applies twice.
+		if !h.request.IsStream() {
+			m.config.Logger.Warn("handover cancels a request that has outlasted its grace period: "+
+				"use WithGracePeriod or a later deadline for Shutdown", "route", h.workload.Name)
+		}
+	}
+	canceledAt := time.Now()
+	cancelHolds(requests)
+	awaitHolds(ctx, requests, inflight.CancelTimeout)
+	for i, h := range requests {
+		r.awaitUntil(ctx, h, canceledAt.Add(periods[i]))
+	}
+	remaining := m.holds.shut(r.gate)
+	if ctx.Err() != nil {
+		return
+	}
+	for _, h := range remaining {
+		if m.holds.remove(h) {
+			m.config.Logger.Warn("handover continues without waiting for a job or handler: "+
+				"it should return when its context is canceled",
+				string(h.workload.Kind), h.workload.Name, "partition", h.Token.PartitionID)
+		}
+	}
+}
+
+// awaitUntil waits for a hold until the given time, or until an earlier Limits.Deadline, which a stop can still set.
+func (r *release) awaitUntil(ctx context.Context, h *Hold, end time.Time) {
+	for ctx.Err() == nil && time.Now().Before(end) {
+		if deadline := r.limits().Deadline; !deadline.IsZero() && time.Now().After(deadline) {
+			return
+		}
+		select {
+		case <-h.ended:
+			return
+		case <-time.After(maxReleasePoll):
+		}
+	}
+}

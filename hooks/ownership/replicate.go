@@ -1,0 +1,194 @@
+package ownership
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/skshohagmiah/clusterkit/internal/topology"
+	"github.com/skshohagmiah/clusterkit/internal/util/guard"
+	public "github.com/skshohagmiah/clusterkit/topology"
+)
+
+const (
+	// sendTimeout limits a send, unless the caller has a later deadline. It ends the waits that a comparison with
+	// other followers cannot, for example because they all hang.
+	sendTimeout = 5 * time.Second
+	// checkInterval is how often a write examines the followers that it waits for. Each check charges at most this
+	// much, so a pause of this process costs them nothing.
+	checkInterval = 10 * time.Millisecond
+)
+
+var (
+	errSendTimedOut = fmt.Errorf("it has not responded: %w", context.DeadlineExceeded)
+	errSlowFollower = errors.New("it keeps responding later than the others")
+)
+
+// SendFunc stores a change on one node.
+type SendFunc = func(ctx context.Context, to public.Node) error
+
+// Replicate sends a change that this node has stored to the other replicas of the token's partition. It returns nil
+// once each of them has the change or is out, if the partition still has its minimum.
+func (m *Manager) Replicate(ctx context.Context, token Token, send SendFunc) error {
+	v := m.view.Load()
+	if v == nil || send == nil {
+		return fmt.Errorf("%w: Replicate needs a token and a function: call it inside Write", topology.ErrInvalid)
+	}
+	p, err := m.partitionOfToken(v.topology, token)
+	if errors.Is(err, topology.ErrInvalid) {
+		return err
+	}
+	if err == nil {
+		r := replication{manager: m, token: token, view: v, partition: p, started: time.Now()}
+		err = r.run(ctx, send)
+	}
+	if err = cmp.Or(err, m.view.Load().checkMinimum(ctx, token.Partition)); err != nil {
+		return partialWriteError(err)
+	}
+	return nil
+}
+
+// replication is one call of Replicate.
+type replication struct {
+	manager   *Manager
+	token     Token
+	view      *view // in which the call has chosen the receivers
+	partition *topology.Partition
+	started   time.Time
+
+	pending []string // the receivers that the write waits for
+	stored  []string // the in-sync followers that have the change
+	failed  []string // the receivers that have not confirmed it
+	// usual is how long it took until the write could do without the pending receivers, or 0 if it cannot yet.
+	usual time.Duration
+	err   error // of the first receiver that lacks the change and is not out
+}
+
+// sendResult is the outcome of one call of a SendFunc.
+type sendResult struct {
+	nodeID string
+	taken  time.Duration
+	err    error
+}
+
+// run sends the change to all receivers, and waits for them.
+func (r *replication) run(ctx context.Context, send SendFunc) error {
+	ctx, timeout := context.WithoutCancel(ctx), timeoutFor(ctx)
+	sendCtx, cancel := context.WithTimeout(ctx, timeout)
+	defer cancel()
+	results := make(chan sendResult, len(r.partition.Replicas))
+	for _, to := range r.view.partitionNodes(r.partition.Index) {
+		if to.ID == r.partition.Primary {
+			continue
+		}
+		r.pending = append(r.pending, to.ID)
+		done := func(err error) {
+			results <- sendResult{nodeID: to.ID, taken: time.Since(r.started), err: guard.WithStack(err)}
+		}
+		r.manager.config.Go(func() { guard.Report(func() error { return send(sendCtx, to) }, done) })
+	}
+	checks := time.NewTicker(checkInterval)
+	defer checks.Stop()
+	for len(r.pending) > 0 {
+		select {
+		case result := <-results:
+			r.finish(ctx, result)
+		case <-checks.C:
+			if len(results) == 0 { // A follower whose response is already here is not late.
+				r.checkPending(ctx, sendCtx.Err() != nil)
+			}
+		case <-r.manager.lifetime.Done():
+			return ErrStopped
+		}
+	}
+	if !r.hasMinimum() && !errors.Is(r.err, topology.ErrNotPrimary) {
+		// The write needed each of them. Chance decides which are out now, and a fast copy brings those back.
+		for _, id := range r.failed {
+			r.manager.followers.update(r.view.topology.Node(id), func(f *follower) {
+				f.recordRefusal(time.Now(), refusalMemory)
+			})
+		}
+	}
+	return r.err
+}
+
+// hasMinimum reports whether enough in-sync replicas have confirmed the change.
+func (r *replication) hasMinimum() bool {
+	return 1+len(r.stored) >= r.view.topology.MinInSyncReplicas(r.partition)
+}
+
+// timeoutFor returns how long the sends of a caller may take.
+func timeoutFor(ctx context.Context) time.Duration {
+	if deadline, ok := ctx.Deadline(); ok {
+		return max(sendTimeout, time.Until(deadline))
+	}
+	return sendTimeout
+}
+
+// finish ends the wait for a receiver, and takes it out if it has failed.
+func (r *replication) finish(ctx context.Context, result sendResult) {
+	m, t, replica := r.manager, r.view.topology, r.partition.Replica(result.nodeID)
+	i := slices.Index(r.pending, result.nodeID)
+	if i < 0 {
+		return
+	}
+	r.pending = slices.Delete(r.pending, i, i+1)
+	wasLate := r.usual > 0 && isLate(result.taken, r.usual, m.config.SlowThreshold)
+	if result.err != nil {
+		r.failed = append(r.failed, result.nodeID)
+		if wasLate { // No copy excuses a wait that was in vain.
+			m.followers.update(t.Node(result.nodeID), func(f *follower) { f.charge(time.Now(), result.taken, false) })
+		}
+		if err := m.takeOut(ctx, r.token, replica, result.err); err != nil && r.err == nil {
+			r.err = fmt.Errorf("send to %s: %w; %w", result.nodeID, result.err, err)
+		}
+		return
+	}
+	m.followers.update(t.Node(result.nodeID), func(f *follower) { f.recordStored(time.Now(), wasLate) })
+	if replica.State == topology.ReplicaInSync {
+		r.stored = append(r.stored, result.nodeID)
+		keepsZone := func(id string) bool { return t.IsLastOutsideZone(r.partition, id, r.lacksChange) }
+		if r.usual == 0 && r.hasMinimum() && !slices.ContainsFunc(r.pending, keepsZone) {
+			r.usual = max(result.taken, time.Nanosecond)
+		}
+	}
+}
+
+func (r *replication) lacksChange(nodeID string) bool { return !slices.Contains(r.stored, nodeID) }
+
+// checkPending ends the waits that have become useless or too long.
+func (r *replication) checkPending(ctx context.Context, hasTimedOut bool) {
+	for _, id := range slices.Clone(r.pending) {
+		v := r.manager.view.Load()
+		p, err := r.manager.partitionOfToken(v.topology, r.token)
+		switch {
+		case err != nil || !v.hasLeaseOrGap():
+			r.pending, r.err = nil, topology.ErrNotPrimary
+			return
+		case hasTimedOut || !stillReceives(p, r.partition.Replica(id)):
+			r.finish(ctx, sendResult{nodeID: id, taken: time.Since(r.started), err: errSendTimedOut})
+		case r.chargeIfLate(v, p, id):
+			r.finish(ctx, sendResult{nodeID: id, err: errSlowFollower})
+		}
+	}
+}
+
+// chargeIfLate reports whether the write should go on without a pending receiver. Slowness never takes a follower that
+// the minimum needs, the last follower, or the last one outside the primary's zone.
+func (r *replication) chargeIfLate(v *view, p *topology.Partition, nodeID string) (shouldEvict bool) {
+	t, replica := v.topology, p.Replica(nodeID)
+	taken, threshold := time.Since(r.started), r.manager.config.SlowThreshold
+	if r.usual == 0 || !isLate(taken, r.usual, threshold) ||
+		t.MustStayInSync(p, replica) || t.IsLastOutsideZone(p, nodeID, r.lacksChange) {
+		return false
+	}
+	isExcused := r.partition.Replica(nodeID).State == topology.ReplicaLearner ||
+		(v.copying()[nodeID] && !isLate(taken-copyDelay, r.usual, threshold))
+	r.manager.followers.update(t.Node(nodeID), func(f *follower) {
+		shouldEvict = f.charge(time.Now(), checkInterval, isExcused)
+	})
+	return shouldEvict
+}

@@ -1,0 +1,261 @@
+package health
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/skshohagmiah/clusterkit/internal/topology"
+	public "github.com/skshohagmiah/clusterkit/topology"
+)
+
+// degradedNode returns a fault of one node. The message is the node's ID, followed by the predicate.
+func degradedNode(kind public.ProblemKind, node, predicate, advice string) public.Problem {
+	return public.Problem{
+		Kind: kind, Severity: public.SeverityDegraded, Subject: public.Subject{Node: node},
+		Message: node + " " + predicate, Advice: advice,
+	}
+}
+
+func downNodes(t *topology.Topology) (problems []public.Problem) {
+	const ifRunning = "; if it runs, it is cut off or too slow to hold a lease"
+	retired := t.RetiredNodes()
+	for _, s := range t.Stragglers {
+		delete(retired, s.Node) // It may still hold locks, so their next holders wait.
+	}
+	for _, n := range t.Nodes {
+		switch {
+		case retired[n.ID]:
+			problems = append(problems, warning(public.ProblemNodeRetired, n.ID,
+				n.ID+" is down, and holds nothing", "start it, unless it was meant to go"+ifRunning)...)
+		case n.State != topology.NodeActive:
+			problems = append(problems, degradedNode(public.ProblemNodeDown, n.ID,
+				"is down ("+string(n.Reason)+")", "start it, or replace it"+ifRunning))
+		}
+	}
+	return problems
+}
+
+// suspensionAdvice omits the impairments; see writeFaults.
+var suspensionAdvice = map[topology.SuspensionReason]string{
+	topology.SuspendedUnreachable: "open its RaftAddr to all nodes",
+	topology.SuspendedLagging: "check its disk, link, Apply and service port, or raise SlowReplicaThreshold " +
+		"(SlowStoreThreshold for your own store)",
+	topology.SuspendedIsolated: "check that it can reach the stores of the other nodes, and that they run",
+	topology.SuspendedSlowLink: "check it for a congested network and busy CPUs",
+	topology.SuspendedFlapping: "check it for crashes, a lack of memory and network faults",
+	topology.SuspendedJob:      "see its log, and fix the cause",
+	topology.SuspendedHook:     "see its log, and check its store",
+}
+
+// writeFaults has the advice for each impairment that fails a primary's writes.
+var writeFaults = map[topology.Impairment]string{
+	topology.ImpairmentStoreDown: "start its store",
+	topology.ImpairmentDiskFull:  "free disk space",
+	topology.ImpairmentDiskStuck: "check its disk",
+}
+
+// suspendedNodes only warns of a node that seems to work again, so that its wait does not block a rollout.
+// Nothing shows that for a job, which no longer runs there.
+func suspendedNodes(t *topology.Topology) (problems []public.Problem) {
+	for _, n := range t.Nodes {
+		s := n.Suspension
+		if n.State != topology.NodeActive || !s.InForce() {
+			continue
+		}
+		p := degradedNode(public.ProblemSuspended, n.ID,
+			fmt.Sprintf("is suspended (%s): %s, so primary roles prefer other nodes", s.Reason, s.Detail),
+			cmp.Or(suspensionAdvice[s.Reason], writeFaults[n.Impairment], "check the disk, the store and the CPU"))
+		p.Subject.Name, p.Error = s.Job, s.Error
+		for _, index := range s.Partitions {
+			p.Subject.Partitions = append(p.Subject.Partitions, topology.PartitionID(index))
+		}
+		if s.Phase == topology.PhaseWaiting {
+			p.Advice += "; then wait for its next trial, or restart it"
+		}
+		if !n.IsUnfit() && s.Reason != topology.SuspendedJob {
+			p.Severity = public.SeverityWarning
+		}
+		leads := func(partition *topology.Partition) bool { return partition.Primary == n.ID }
+		if advice, failsWrites := writeFaults[n.Impairment]; failsWrites && slices.ContainsFunc(t.Partitions, leads) {
+			p.Severity, p.Advice = public.SeverityCritical, advice+", because it still leads partitions"
+		}
+		problems = append(problems, p)
+	}
+	return problems
+}
+
+func lowSpace(t *topology.Topology) (problems []public.Problem) {
+	usage := t.DiskUsage()
+	for _, n := range t.Nodes {
+		if n.State == topology.NodeActive && usage.Room(n, topology.WatermarkHigh) < 0 {
+			problems = append(problems, degradedNode(public.ProblemLowSpace, n.ID,
+				"is above its high disk watermark, and its replicas move only to nodes with room",
+				"if this lasts, add disk space or a node in its zone, or delete data"))
+		}
+	}
+	return problems
+}
+
+// onlyForwards is critical in a new cluster, which serves nothing until a node can take its partitions.
+func onlyForwards(t *topology.Topology) []public.Problem {
+	if !t.OnlyForwards() {
+		return nil
+	}
+	problems := warning(public.ProblemOnlyForwards, "",
+		"every running node has ForwardOnly, so no node can take partitions", "start a node without that option")
+	if countStates(t)[topology.StateUnplaced] > 0 {
+		problems[0].Severity = public.SeverityCritical
+	}
+	return problems
+}
+
+// fewVoters warns if Options.NonVoter holds the cluster back.
+//
+// Suppose that five of seven nodes are NonVoter. Seven nodes could survive the loss of a voter, but two voters cannot,
+// so that is a warning. A cluster of two nodes gets none, and neither does one whose MaxVoters is 1.
+func fewVoters(t *topology.Topology) []public.Problem {
+	const needed = topology.MinResilientNodes
+	mayVote := len(slices.DeleteFunc(slices.Clone(t.Nodes), func(n *topology.Node) bool { return n.NonVoter }))
+	switch {
+	case mayVote == 0 && len(t.Nodes) > 0:
+		return warning(public.ProblemFewVoters, "",
+			"every node has NonVoter, so one votes anyway and its loss stops the cluster",
+			"start nodes without that option")
+	case mayVote < needed && min(len(t.Nodes), t.EffectiveSettings().MaxVoters) >= needed:
+		return warning(public.ProblemFewVoters, "",
+			fmt.Sprintf("only %d of %d nodes may vote, so the loss of one voter stops the cluster",
+				mayVote, len(t.Nodes)),
+			fmt.Sprintf("run %d nodes without NonVoter, or accept that with MaxVoters 1", needed))
+	}
+	return nil
+}
+
+// serviceRecords includes the observer's own failed connections, even before it has committed them.
+func serviceRecords(t *topology.Topology, seen Observations) []topology.ServiceProblem {
+	records := t.ServiceProblems()
+	for _, peer := range seen.Disconnected {
+		record := topology.ServiceProblem{Kind: public.ProblemDisconnected, Node: seen.Node, Peer: peer}
+		if !slices.Contains(records, record) {
+			records = append(records, record)
+		}
+	}
+	return records
+}
+
+// serviceProblems reports the work that fails although its partitions have a primary.
+func serviceProblems(t *topology.Topology, seen Observations) (problems []public.Problem) {
+	for _, record := range serviceRecords(t, seen) {
+		problem := Describe(record)
+		if harmsCalls(t, record) {
+			problem.Severity = public.SeverityCritical
+			if record.Kind == public.ProblemMachineStopped && record.Command == 0 {
+				problem.Advice += "; if it has lost its state, clusterkit promote starts it empty: try --dry-run first"
+			}
+		}
+		problems = append(problems, problem)
+	}
+	return problems
+}
+
+// harmsCalls reports whether calls fail because of a record, or may get wrong results. That makes it critical.
+func harmsCalls(t *topology.Topology, s topology.ServiceProblem) bool {
+	if s.Partition >= len(t.Partitions) {
+		return false
+	}
+	switch first := t.Partitions[s.Partition]; s.Kind {
+	case public.ProblemDisconnected, public.ProblemForwardsFailing, public.ProblemReplicationFailing,
+		public.ProblemMachineBlocked:
+		return true
+	case public.ProblemMachineStopped:
+		return slices.ContainsFunc(t.Partitions, func(p *topology.Partition) bool {
+			r := p.Replica(s.Node)
+			return r != nil && r.MachineStopped && p.NoIntactReplica()
+		})
+	case public.ProblemMachineDiffers: // A replica that is known to be wrong has stopped, and answers no call.
+		r := first.Replica(s.Node)
+		return r != nil && !r.MachineStopped
+	case public.ProblemHookSlow, public.ProblemHookFailing: // Calls wait only for the current role of a primary.
+		return first.Primary == s.Node && s.Workload == topology.HookFor(t.Assignment(t.Node(s.Node), first).Role)
+	default:
+		return false
+	}
+}
+
+// Describe explains a record of failing work. Only [Of] can tell whether it is critical.
+func Describe(s topology.ServiceProblem) public.Problem {
+	p := public.Problem{
+		Kind: s.Kind, Severity: public.SeverityDegraded, Advice: "see the log of " + s.Node, Error: s.Error,
+		Subject: public.Subject{Node: s.Node, Name: cmp.Or(s.Machine, s.Workload.Name)},
+	}
+	first := topology.PartitionID(s.Partition)
+	if s.Partitions > 0 {
+		p.Subject.Partitions = []string{first}
+	}
+	what, where := s.Workload.String(), first
+	if s.Machine != "" {
+		what = fmt.Sprintf("state machine %q", s.Machine)
+	}
+	if s.Partitions > 1 {
+		where = fmt.Sprintf("%s and %d more", first, s.Partitions-1)
+	}
+	switch s.Kind {
+	case public.ProblemUndeclared, public.ProblemMachineUndeclared:
+		p.Message = fmt.Sprintf("no node serves %s in %s", what, where)
+		p.Advice = "declare it on every node, such as " + s.Node + ", or finish the rollout; " +
+			"if that node should run no work, set its Options.ForwardOnly"
+	case public.ProblemMachineStopped:
+		p.Message = fmt.Sprintf("%s has stopped on %s, in %s", what, s.Node, where)
+		p.Advice += ", and roll back or fix the build if it is the cause (a failed Migrate needs the fix); " +
+			"after a hang, also restart " + s.Node
+		if s.Command != 0 {
+			p.Message += fmt.Sprintf(", at command %d", s.Command)
+			p.Advice += fmt.Sprintf("; if no build can apply the command, run clusterkit machine skip %s %s %d",
+				s.Machine, first, s.Command)
+		}
+	case public.ProblemMachineBlocked:
+		p.Message = fmt.Sprintf("%s refuses commands on %s, in %s", what, s.Node, where)
+		p.Advice = "remove the cause, and it continues by itself"
+	case public.ProblemMachineSaveFailing:
+		p.Message = fmt.Sprintf("%s cannot save %s in %s, and keeps trying", s.Node, what, where)
+		p.Advice += "; if this lasts, check its free space, and roll back or fix the build"
+	case public.ProblemMachineCopyFailing:
+		p.Message = fmt.Sprintf("%s has failed %d times to copy %s in %s, and keeps trying",
+			s.Node, s.Failures, what, where)
+	case public.ProblemMachineSetAside:
+		p.Severity = public.SeverityWarning
+		p.Message = fmt.Sprintf("%s keeps a state of %s that may have data which the cluster lacks", s.Node, what)
+		if s.Error != "" { // It is a fixed text, so anyone may see it.
+			p.Message, p.Error = p.Message+": "+s.Error, ""
+		}
+		p.Advice = "take what you need from DataDir/machines/*/set-aside-* on that node, and delete those directories"
+	case public.ProblemMachineDiffers:
+		p.Message = fmt.Sprintf("%s differs on %s, in %s", what, s.Node, where)
+		p.Advice = "first roll back or fix the build, because a repair makes its state final; if the problem stays, " +
+			"choose the node whose state is right, and run clusterkit machine repair " + s.Machine + " --from NODE"
+	case public.ProblemHookSlow:
+		p.Message = fmt.Sprintf("%s still waits for its %s, in %s", s.Node, what, where)
+		p.Advice = "check its store, and give the calls in the hooks a timeout"
+	case public.ProblemJobWaiting:
+		p.Message = fmt.Sprintf("%s waits in %s until it has certainly ended on %s", what, where, s.Node)
+		p.Advice = "wait for up to that node's Failover.RideThrough"
+	case public.ProblemDisconnected:
+		p.Message = fmt.Sprintf("%s cannot connect to %s, so those calls fail", s.Node, s.Peer)
+		p.Advice = fmt.Sprintf("open the RaftAddr of %s to %s", s.Peer, s.Node)
+	case public.ProblemReplicationFailing:
+		p.Message = fmt.Sprintf("%s cannot replicate to %s, so the writes that need that replica fail", s.Node, s.Peer)
+		p.Advice = fmt.Sprintf("check the store of %s, and that %s can reach it", s.Peer, s.Node)
+	case public.ProblemLeaseGrowing:
+		message, advice, _ := strings.Cut(s.Error, ": ")
+		if s.Peer != "" {
+			message = fmt.Sprintf("the leader %s finds the link of %s slow, and %s", s.Node, s.Peer, message)
+		}
+		return warning(s.Kind, s.Peer, message, advice)[0]
+	case public.ProblemForwardsFailing:
+		p.Message = fmt.Sprintf("%s has failed to forward %d times from %s to %s", what, s.Failures, s.Node, s.Peer)
+	default:
+		p.Message = fmt.Sprintf("%s has failed %d times on %s, in %s", what, s.Failures, s.Node, where)
+	}
+	return p
+}

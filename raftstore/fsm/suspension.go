@@ -1,0 +1,39 @@
+package fsm
+
+import (
+	"reflect"
+
+	"github.com/skshohagmiah/clusterkit/internal/topology"
+)
+
+// SetSuspension replaces Node.Suspension of the registered incarnation. Only the leader proposes it.
+type SetSuspension struct {
+	Node        string
+	Incarnation uint64
+	Suspension  topology.Suspension `json:",omitzero"`
+}
+
+func (c SetSuspension) apply(d *draft) Outcome {
+	n := d.next.Node(c.Node)
+	switch err := c.Suspension.Validate(len(d.next.Partitions)); {
+	case err != nil:
+		return invalid(err.Error())
+	case n == nil || n.Incarnation != c.Incarnation:
+		return conflict("the incarnation is not registered")
+	case reflect.DeepEqual(n.Suspension, c.Suspension):
+		return unchanged("the node already has this suspension")
+	case n.Impairment != topology.ImpairmentNone:
+		return conflict("the node is suspended until it withdraws its impairment")
+	}
+	d.setSuspension(d.mutableNode(n), c.Suspension)
+	return changed()
+}
+
+// setSuspension modifies n, which must be mutable.
+func (d *draft) setSuspension(n *topology.Node, s topology.Suspension) {
+	if n.IsUnfit() && s.Fitness() > topology.Unfit {
+		n.RecoveredIndex = d.index
+	}
+	s.Partitions = append([]int(nil), s.Partitions...) // nil if empty, as in a snapshot
+	n.Suspension = s
+}
