@@ -12,8 +12,8 @@ import (
 	"testing"
 	"time"
 
+	"github.com/skshohagmiah/clusterkit/internal/topology"
 	"github.com/skshohagmiah/clusterkit/internal/transport/netutil"
-	"github.com/skshohagmiah/clusterkit/raftstore/fsm"
 )
 
 // world is the environment of a model checker for crash links. The checker explores every order of
@@ -113,9 +113,9 @@ type state struct {
 }
 
 func initialState(budget faultBudget, proxied bool) state {
-	s := state{table: newTable(member("b", 1, fsm.MemberAlive)), world: world{budget: budget, proxied: proxied}}
-	s.table.observe(member("c", 1, fsm.MemberAlive))
-	s.table.observe(member("x", 1, fsm.MemberAlive))
+	s := state{table: newTable(member("b", 1, topology.MemberAlive)), world: world{budget: budget, proxied: proxied}}
+	s.table.observe(member("c", 1, topology.MemberAlive))
+	s.table.observe(member("x", 1, topology.MemberAlive))
 	s.alive[0] = true
 	for i := range s.links {
 		s.links[i] = link{incarnation: 1, number: uint64(i)}
@@ -142,7 +142,7 @@ func (s state) violation() string {
 	if m.LastExited != 0 && s.alive[m.LastExited-1] {
 		return fmt.Sprintf("x/%d is running but is marked as gone", m.LastExited)
 	}
-	if m.Evidence == fsm.EvidenceCrash && s.alive[m.Incarnation-1] {
+	if m.Evidence == topology.EvidenceCrash && s.alive[m.Incarnation-1] {
 		return fmt.Sprintf("x/%d is running but is marked as crashed", m.Incarnation)
 	}
 	return ""
@@ -187,7 +187,7 @@ func (s *state) isEvidence(status linkStatus, mutation mutant) bool {
 
 // deliverReport passes a crash report to b's table.
 func (s *state) deliverReport(from string, l link, mutation mutant) {
-	r := fsm.CrashReport{UUID: "x", Incarnation: l.incarnation, Witness: from, Link: l.number}
+	r := topology.CrashReport{UUID: "x", Incarnation: l.incarnation, Witness: from, Link: l.number}
 	if mutation == anyIncarnation {
 		r.Incarnation = s.table.rows["x"].member.Incarnation
 	}
@@ -215,7 +215,7 @@ func (s state) processEvents(yield func(string, state)) {
 		next := s.clone()
 		next.budget.start--
 		next.alive[1] = true
-		next.table.observe(member("x", 2, fsm.MemberAlive))
+		next.table.observe(member("x", 2, topology.MemberAlive))
 		yield("x/2 starts", next)
 	}
 	for i, l := range s.links {

@@ -14,8 +14,8 @@ import (
 
 	"github.com/skshohagmiah/clusterkit/internal/testutil/bubble"
 	"github.com/skshohagmiah/clusterkit/internal/testutil/simnet"
+	"github.com/skshohagmiah/clusterkit/internal/topology"
 	"github.com/skshohagmiah/clusterkit/internal/transport/netutil"
-	"github.com/skshohagmiah/clusterkit/raftstore/fsm"
 )
 
 // newIdleNode creates a node without calling Run. The node is closed when the test ends.
@@ -28,7 +28,7 @@ func newIdleNode(t *testing.T, gossipAddr string) (*Gossip, error) {
 	t.Cleanup(func() { _ = linkListener.Close() })
 	g, err := New(Config{
 		ClusterID: t.Name(), Network: loopback{}, Links: tcpLinks{linkListener}, Logger: slog.New(slog.DiscardHandler),
-		Self: fsm.Member{
+		Self: topology.Member{
 			NodeID: "n", UUID: "u", Incarnation: 1,
 			RaftAddr: linkListener.Addr().String(), HTTPAddr: "127.0.0.1:1", GossipAddr: gossipAddr,
 		},
@@ -60,7 +60,7 @@ func TestLinks_UnreachableHostIsNotACrash(t *testing.T) {
 func requireNoCrashReport(t *testing.T, g *Gossip, link net.Conn) {
 	t.Helper()
 	var reports atomic.Int32
-	g.config.OnReport = func(context.Context, fsm.CrashReport) { reports.Add(1) }
+	g.config.OnReport = func(context.Context, topology.CrashReport) { reports.Add(1) }
 	g.links.watchLink(t.Context(), link, hello{UUID: "x", Incarnation: 1}, true)
 	if n := reports.Load(); n != 0 {
 		t.Errorf("got %d crash reports, want none", n)
@@ -130,7 +130,7 @@ func runWithSeeds(t *testing.T, n Network, seeds ...string) (g *Gossip, stop fun
 	t.Helper()
 	g, err := New(Config{
 		ClusterID: "c1", Network: n, Seeds: seeds, Logger: slog.New(slog.DiscardHandler),
-		Self: fsm.Member{
+		Self: topology.Member{
 			NodeID: "n", UUID: "u", Incarnation: 1,
 			RaftAddr: "10.0.0.1:9001", HTTPAddr: "10.0.0.1:8080", GossipAddr: "10.0.0.1:10001",
 		},
@@ -337,7 +337,7 @@ func TestLinks_CloseOnCancel(t *testing.T) {
 	}
 	g, err := New(Config{
 		ClusterID: t.Name(), Network: loopback{}, Links: tcpLinks{port}, Logger: slog.New(slog.DiscardHandler),
-		Self: fsm.Member{
+		Self: topology.Member{
 			NodeID: "n", UUID: "u", Incarnation: 1, RaftAddr: port.Addr().String(), HTTPAddr: "127.0.0.1:1",
 			GossipAddr: "127.0.0.1:0",
 		},

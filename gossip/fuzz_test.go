@@ -9,7 +9,6 @@ import (
 
 	"github.com/skshohagmiah/clusterkit/internal/testutil/fuzz"
 	"github.com/skshohagmiah/clusterkit/internal/topology"
-	"github.com/skshohagmiah/clusterkit/raftstore/fsm"
 )
 
 // FuzzDecodeMember checks that decodeMember either returns an error or returns a member that could be
@@ -38,7 +37,7 @@ func FuzzDecodeMember(f *testing.F) {
 			}
 			return
 		}
-		if m.State != fsm.MemberAlive || m.GossipAddr != "10.0.0.1:1" {
+		if m.State != topology.MemberAlive || m.GossipAddr != "10.0.0.1:1" {
 			t.Errorf("accepted %q, %q as %+v", name, b, m)
 		}
 		if err := (topology.Node{ID: m.NodeID, UUID: m.UUID, Incarnation: m.Incarnation, IP: m.HTTPAddr,

@@ -20,7 +20,6 @@ import (
 
 	"github.com/skshohagmiah/clusterkit/internal/topology"
 	"github.com/skshohagmiah/clusterkit/internal/util/wakeup"
-	"github.com/skshohagmiah/clusterkit/raftstore/fsm"
 )
 
 // Profile selects probe timings for a type of network.
@@ -41,7 +40,7 @@ type Config struct {
 	ClusterID string
 	// Self describes this node, and needs NodeID, UUID, Incarnation, RaftAddr and HTTPAddr. Its
 	// GossipAddr is the address to listen on, where port 0 selects a free port.
-	Self    fsm.Member
+	Self    topology.Member
 	Profile Profile
 	// Seeds are the gossip addresses of members to join first.
 	Seeds []string
@@ -56,7 +55,7 @@ type Config struct {
 	// OnReport receives each crash report from this node's own links, so that the caller can forward it
 	// to other nodes. It is called at most once per link, on a goroutine of Run, and may block. It may
 	// be nil.
-	OnReport func(context.Context, fsm.CrashReport)
+	OnReport func(context.Context, topology.CrashReport)
 	// OnCrash is called when reports have confirmed the crash of a process, before Members shows it. age is the time
 	// since the first of those reports. It must not block or call the Gossip, and may be nil.
 	OnCrash func(process topology.Incarnation, age time.Duration)
@@ -224,7 +223,7 @@ func (g *Gossip) memberlistConfig() (*memberlist.Config, error) {
 }
 
 // Self returns this node as other nodes see it, with the gossip port that it actually listens on.
-func (g *Gossip) Self() fsm.Member { return g.self }
+func (g *Gossip) Self() topology.Member { return g.self }
 
 // Run joins the seeds, rejoins lost members and maintains the crash links until ctx is canceled. It
 // closes the Gossip, and returns nil after all its goroutines have exited.
@@ -427,13 +426,13 @@ func (g *Gossip) pruneTable() {
 // MarkVerified records that the caller has verified an incarnation at its cluster port, which overrides
 // gossip. It reports whether the table changed. It ignores a node that memberlist does not know, unless
 // the table is full.
-func (g *Gossip) MarkVerified(m fsm.Member) bool {
+func (g *Gossip) MarkVerified(m topology.Member) bool {
 	restored := false
 	if _, known := g.Member(m.UUID); !known {
 		// The row may have been dropped after a false crash report. memberlist then has no event to restore it.
 		name := memberName(m.UUID, m.Incarnation)
 		if slices.ContainsFunc(g.list.Members(), func(n *memberlist.Node) bool { return n.Name == name }) {
-			m.State = fsm.MemberAlive
+			m.State = topology.MemberAlive
 			restored = g.update(func(t *table) bool { return t.observe(m) })
 		}
 	}
@@ -464,7 +463,7 @@ type delegate struct {
 }
 
 // observe records a memberlist event in the member table.
-func (d *delegate) observe(n *memberlist.Node, state fsm.MemberState) {
+func (d *delegate) observe(n *memberlist.Node, state topology.MemberState) {
 	m, err := decodeNode(n)
 	if d.closed.Load() || err != nil {
 		return
@@ -479,7 +478,7 @@ func (d *delegate) observe(n *memberlist.Node, state fsm.MemberState) {
 	})
 }
 
-func decodeNode(n *memberlist.Node) (fsm.Member, error) {
+func decodeNode(n *memberlist.Node) (topology.Member, error) {
 	return decodeMember(n.Name, net.JoinHostPort(n.Addr.String(), strconv.Itoa(int(n.Port))), n.Meta)
 }
 
@@ -499,12 +498,12 @@ func (d *delegate) NotifyAlive(n *memberlist.Node) error {
 	return nil
 }
 
-func (d *delegate) NotifyJoin(n *memberlist.Node)   { d.observe(n, fsm.MemberAlive) }
-func (d *delegate) NotifyUpdate(n *memberlist.Node) { d.observe(n, fsm.MemberAlive) }
+func (d *delegate) NotifyJoin(n *memberlist.Node)   { d.observe(n, topology.MemberAlive) }
+func (d *delegate) NotifyUpdate(n *memberlist.Node) { d.observe(n, topology.MemberAlive) }
 
 // NotifyLeave is called when a node has failed its probes or has left. memberlist does not report
 // which, so only a crash link can reveal a graceful leave.
-func (d *delegate) NotifyLeave(n *memberlist.Node) { d.observe(n, fsm.MemberDead) }
+func (d *delegate) NotifyLeave(n *memberlist.Node) { d.observe(n, topology.MemberDead) }
 
 // NodeMeta returns this node's metadata. encodeMeta has already enforced the size limit.
 func (d *delegate) NodeMeta(int) []byte { return d.meta }

@@ -9,7 +9,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/skshohagmiah/clusterkit/raftstore/fsm"
+	"github.com/skshohagmiah/clusterkit/internal/topology"
 )
 
 // loopback is a Network that uses real sockets.
@@ -58,11 +58,11 @@ func (cluster *testCluster) start(uuid string, incarnation uint64, seeds ...stri
 	p.Gossip, err = New(Config{
 		ClusterID: cluster.t.Name(), Profile: Local, Network: loopback{}, Links: tcpLinks{port}, Seeds: seeds,
 		Logger: slog.New(slog.DiscardHandler),
-		Self: fsm.Member{
+		Self: topology.Member{
 			NodeID: "node-" + uuid, UUID: uuid, Incarnation: incarnation,
 			RaftAddr: port.Addr().String(), HTTPAddr: "127.0.0.1:1", GossipAddr: "127.0.0.1:0",
 		},
-		OnReport: func(_ context.Context, r fsm.CrashReport) {
+		OnReport: func(_ context.Context, r topology.CrashReport) {
 			cluster.mu.Lock()
 			defer cluster.mu.Unlock()
 			for _, other := range cluster.processes {
@@ -133,12 +133,12 @@ func join(t *testing.T, g, seed *Gossip) {
 }
 
 // await waits until the process's view of a member satisfies ok.
-func (p *process) await(t *testing.T, uuid string, ok func(fsm.Member) bool) fsm.Member {
+func (p *process) await(t *testing.T, uuid string, ok func(topology.Member) bool) topology.Member {
 	t.Helper()
 	deadline := time.After(waitTimeout)
 	tick := time.NewTicker(time.Millisecond)
 	defer tick.Stop()
-	var last fsm.Member
+	var last topology.Member
 	for {
 		for _, m := range p.Members() {
 			if m.UUID != uuid {
@@ -158,8 +158,8 @@ func (p *process) await(t *testing.T, uuid string, ok func(fsm.Member) bool) fsm
 }
 
 // alive returns a condition for await: the member is alive at the given incarnation.
-func alive(incarnation uint64) func(fsm.Member) bool {
-	return func(m fsm.Member) bool { return m.State == fsm.MemberAlive && m.Incarnation == incarnation }
+func alive(incarnation uint64) func(topology.Member) bool {
+	return func(m topology.Member) bool { return m.State == topology.MemberAlive && m.Incarnation == incarnation }
 }
 
 // awaitLinks waits until every pair of processes is linked.
@@ -206,7 +206,7 @@ func TestLinks_DetectCrash(t *testing.T) {
 	cluster, nodes := startThreeNodes(t)
 	nodes[2].kill()
 	for _, p := range nodes[:2] {
-		p.await(t, "c", func(m fsm.Member) bool { return m.Evidence == fsm.EvidenceCrash })
+		p.await(t, "c", func(m topology.Member) bool { return m.Evidence == topology.EvidenceCrash })
 	}
 	// The node restarts with the next incarnation.
 	cluster.start("c", 2, nodes[0].Self().GossipAddr)
@@ -222,12 +222,12 @@ func TestLinks_ProbeRefutesFalseCrash(t *testing.T) {
 	_, nodes := startThreeNodes(t)
 	for range 2 { // probing must restart after the first refutation
 		// A probe can refute the reports before this goroutine sees their effect, so repeat them until it does.
-		nodes[0].await(t, "c", func(m fsm.Member) bool {
-			if m.Evidence == fsm.EvidenceCrash {
+		nodes[0].await(t, "c", func(m topology.Member) bool {
+			if m.Evidence == topology.EvidenceCrash {
 				return true
 			}
 			for _, witness := range []string{"a", "b"} {
-				nodes[0].Report(fsm.CrashReport{UUID: "c", Incarnation: 1, Witness: witness})
+				nodes[0].Report(topology.CrashReport{UUID: "c", Incarnation: 1, Witness: witness})
 			}
 			return false
 		})
@@ -240,11 +240,11 @@ func TestLeave_IsNotACrash(t *testing.T) {
 	_, nodes := startThreeNodes(t)
 	nodes[2].Leave()
 	for _, p := range nodes[:2] {
-		p.await(t, "c", func(m fsm.Member) bool { return m.State == fsm.MemberLeft })
+		p.await(t, "c", func(m topology.Member) bool { return m.State == topology.MemberLeft })
 	}
 	nodes[2].kill()
 	for _, p := range nodes[:2] {
-		p.await(t, "c", func(m fsm.Member) bool { return m.State == fsm.MemberLeft })
+		p.await(t, "c", func(m topology.Member) bool { return m.State == topology.MemberLeft })
 	}
 }
 
@@ -257,7 +257,7 @@ func TestNew_FailsWhenPortIsInUse(t *testing.T) {
 	defer func() { _ = taken.Close() }()
 	_, err = New(Config{
 		ClusterID: "c", Network: loopback{}, Logger: slog.New(slog.DiscardHandler),
-		Self: fsm.Member{
+		Self: topology.Member{
 			NodeID: "n", UUID: "u", Incarnation: 1, RaftAddr: "127.0.0.1:1", HTTPAddr: "127.0.0.1:1",
 			GossipAddr: taken.Addr().String(),
 		},

@@ -5,7 +5,7 @@ import (
 	"log/slog"
 	"testing"
 
-	"github.com/skshohagmiah/clusterkit/raftstore/fsm"
+	"github.com/skshohagmiah/clusterkit/internal/topology"
 )
 
 // newKeyedNode creates a node with the given gossip keys, without calling Run.
@@ -22,7 +22,7 @@ func newLoggedNode(t *testing.T, uuid string, handler slog.Handler, keys ...[]by
 	t.Helper()
 	g, err := New(Config{
 		ClusterID: t.Name(), Profile: Local, Network: loopback{}, Keys: keys, Logger: slog.New(handler),
-		Self: fsm.Member{
+		Self: topology.Member{
 			NodeID: "node-" + uuid, UUID: uuid, Incarnation: 1,
 			RaftAddr: "127.0.0.1:1", HTTPAddr: "127.0.0.1:1", GossipAddr: "127.0.0.1:0",
 		},

@@ -10,7 +10,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/skshohagmiah/clusterkit/raftstore/fsm"
+	"github.com/skshohagmiah/clusterkit/internal/topology"
 )
 
 // A node of another cluster cannot join, even with the same key.
@@ -22,7 +22,7 @@ func TestJoin_RejectsOtherCluster(t *testing.T) {
 	outsider, err := New(Config{
 		ClusterID: "c2", Profile: Local, Network: loopback{}, Keys: [][]byte{key(1)},
 		Logger: slog.New(slog.DiscardHandler),
-		Self: fsm.Member{
+		Self: topology.Member{
 			NodeID: "node-x", UUID: "x", Incarnation: 1, RaftAddr: "127.0.0.1:1", HTTPAddr: "127.0.0.1:1",
 			GossipAddr: "127.0.0.1:0",
 		},

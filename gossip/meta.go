@@ -10,7 +10,6 @@ import (
 
 	"github.com/skshohagmiah/clusterkit/internal/topology"
 	"github.com/skshohagmiah/clusterkit/internal/version"
-	"github.com/skshohagmiah/clusterkit/raftstore/fsm"
 )
 
 // metaVersion is the first byte of a node's metadata. Nodes ignore JSON fields that they do not know, so a new
@@ -44,25 +43,25 @@ func encodeMeta(m nodeMeta) ([]byte, error) {
 }
 
 // decodeMember parses and validates a member name and its metadata. Both are untrusted network input.
-func decodeMember(name, gossipAddr string, b []byte) (fsm.Member, error) {
+func decodeMember(name, gossipAddr string, b []byte) (topology.Member, error) {
 	uuid, incarnationText, ok := strings.Cut(name, ".")
 	incarnation, err := strconv.ParseUint(incarnationText, 10, 64)
 	if !ok || err != nil || uuid == "" || incarnation == 0 || len(name) > maxNameBytes {
-		return fsm.Member{}, fmt.Errorf("gossip: name %.40q is not uuid.incarnation", name)
+		return topology.Member{}, fmt.Errorf("gossip: name %.40q is not uuid.incarnation", name)
 	}
 	if len(b) == 0 || len(b) > maxMetaBytes {
-		return fsm.Member{}, errors.New("gossip: metadata has an invalid size")
+		return topology.Member{}, errors.New("gossip: metadata has an invalid size")
 	}
 	if err := version.Only(metaVersion).Check("the member's metadata has version", int(b[0])); err != nil {
-		return fsm.Member{}, fmt.Errorf("gossip: %w", err)
+		return topology.Member{}, fmt.Errorf("gossip: %w", err)
 	}
 	var m nodeMeta
 	if err := json.Unmarshal(b[1:], &m); err != nil {
-		return fsm.Member{}, fmt.Errorf("gossip: metadata: %w", err)
+		return topology.Member{}, fmt.Errorf("gossip: metadata: %w", err)
 	}
 	for _, addr := range []string{m.Raft, m.HTTP} {
 		if _, _, err := net.SplitHostPort(addr); err != nil {
-			return fsm.Member{}, fmt.Errorf("gossip: metadata: %w", err)
+			return topology.Member{}, fmt.Errorf("gossip: metadata: %w", err)
 		}
 	}
 	// Reject a member that could not be registered in the topology.
@@ -70,9 +69,9 @@ func decodeMember(name, gossipAddr string, b []byte) (fsm.Member, error) {
 		ID: m.NodeID, UUID: uuid, Incarnation: incarnation, IP: m.HTTP, RaftAddr: m.Raft, GossipAddr: gossipAddr,
 	}
 	if err := n.Validate(); err != nil {
-		return fsm.Member{}, fmt.Errorf("gossip: metadata: %w", err)
+		return topology.Member{}, fmt.Errorf("gossip: metadata: %w", err)
 	}
-	return fsm.MemberOf(&n), nil
+	return topology.MemberOf(&n), nil
 }
 
 // memberName returns the memberlist name of an incarnation. Each restart uses a new name, so it cannot

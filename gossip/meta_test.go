@@ -4,7 +4,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/skshohagmiah/clusterkit/raftstore/fsm"
+	"github.com/skshohagmiah/clusterkit/internal/topology"
 )
 
 func TestMeta_RoundTrip(t *testing.T) {
@@ -14,8 +14,8 @@ func TestMeta_RoundTrip(t *testing.T) {
 		t.Fatal(err)
 	}
 	got, err := decodeMember(memberName("u-1", 7), "10.0.0.1:10001", b)
-	want := fsm.Member{
-		NodeID: "node-1", UUID: "u-1", Incarnation: 7, State: fsm.MemberAlive,
+	want := topology.Member{
+		NodeID: "node-1", UUID: "u-1", Incarnation: 7, State: topology.MemberAlive,
 		GossipAddr: "10.0.0.1:10001", RaftAddr: "10.0.0.1:9001", HTTPAddr: "10.0.0.1:8080",
 	}
 	if err != nil || got != want {

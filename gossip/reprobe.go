@@ -5,8 +5,8 @@ import (
 	"net"
 	"sync"
 
+	"github.com/skshohagmiah/clusterkit/internal/topology"
 	"github.com/skshohagmiah/clusterkit/internal/util/wakeup"
-	"github.com/skshohagmiah/clusterkit/raftstore/fsm"
 )
 
 // reprobeAttempts is the number of failed pings after which an incarnation counts as dead.
@@ -23,7 +23,7 @@ func (g *Gossip) runReprobes(ctx context.Context) {
 				if g.mayBeAlive(ctx, m) || ctx.Err() != nil {
 					return
 				}
-				m.State = fsm.MemberDead
+				m.State = topology.MemberDead
 				g.update(func(t *table) bool { return t.observe(m) })
 			})
 		}
@@ -32,10 +32,10 @@ func (g *Gossip) runReprobes(ctx context.Context) {
 }
 
 // contestedMembers returns the live incarnations that another incarnation is waiting to replace.
-func (g *Gossip) contestedMembers() []fsm.Member {
+func (g *Gossip) contestedMembers() []topology.Member {
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	var out []fsm.Member
+	var out []topology.Member
 	for _, r := range g.table.rows {
 		if r.contested() {
 			out = append(out, r.member)
@@ -45,7 +45,7 @@ func (g *Gossip) contestedMembers() []fsm.Member {
 }
 
 // mayBeAlive pings the incarnation m. It returns false only if every attempt failed.
-func (g *Gossip) mayBeAlive(ctx context.Context, m fsm.Member) bool {
+func (g *Gossip) mayBeAlive(ctx context.Context, m topology.Member) bool {
 	addr, err := net.ResolveUDPAddr("udp", m.GossipAddr)
 	for range reprobeAttempts {
 		if err != nil || ctx.Err() != nil {

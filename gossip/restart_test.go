@@ -10,7 +10,7 @@ import (
 
 	"github.com/skshohagmiah/clusterkit/internal/testutil/bubble"
 	"github.com/skshohagmiah/clusterkit/internal/testutil/simnet"
-	"github.com/skshohagmiah/clusterkit/raftstore/fsm"
+	"github.com/skshohagmiah/clusterkit/internal/topology"
 )
 
 // A restarted node contacts one seed. Gossip must spread its new incarnation to all nodes well before
@@ -56,7 +56,7 @@ func startSimNode(t *testing.T, network *simnet.Network, i int, incarnation uint
 	addr := func(i int) string { return fmt.Sprintf("10.0.0.%d:10001", i) }
 	c := Config{
 		ClusterID: "c1", Network: network.Host(fmt.Sprintf("10.0.0.%d", i)), Logger: slog.New(slog.DiscardHandler),
-		Self: fsm.Member{
+		Self: topology.Member{
 			NodeID: fmt.Sprintf("node-%d", i), UUID: fmt.Sprint(i), Incarnation: incarnation,
 			RaftAddr: fmt.Sprintf("10.0.0.%d:9001", i), HTTPAddr: "10.0.0.1:8080", GossipAddr: addr(i),
 		},
@@ -81,7 +81,7 @@ func startSimNode(t *testing.T, network *simnet.Network, i int, incarnation uint
 // incarnation returns the incarnation of the member uuid if this node considers it alive, or else 0.
 func (node *simNode) incarnation(uuid string) uint64 {
 	for _, m := range node.Members() {
-		if m.UUID == uuid && m.State == fsm.MemberAlive {
+		if m.UUID == uuid && m.State == topology.MemberAlive {
 			return m.Incarnation
 		}
 	}

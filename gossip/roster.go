@@ -6,13 +6,12 @@ import (
 
 	"github.com/skshohagmiah/clusterkit/internal/topology"
 	"github.com/skshohagmiah/clusterkit/internal/util/wakeup"
-	"github.com/skshohagmiah/clusterkit/raftstore/fsm"
 )
 
 // roster wraps the member table with a lock and change notifications. memberlist, the crash links and
 // reports from other nodes all update it concurrently.
 type roster struct {
-	self    fsm.Member
+	self    topology.Member
 	start   time.Time
 	changed func()                                    // Config.Changed
 	onCrash func(topology.Incarnation, time.Duration) // Config.OnCrash
@@ -24,7 +23,7 @@ type roster struct {
 }
 
 // Report records a witness's report that a crash link ended with EOF.
-func (r *roster) Report(report fsm.CrashReport) {
+func (r *roster) Report(report topology.CrashReport) {
 	confirmed := r.update(func(t *table) bool {
 		now := time.Since(r.start)
 		if !t.recordCrash(report, now) {
@@ -55,7 +54,7 @@ func (r *roster) update(f func(*table) bool) bool {
 
 // Members returns the current incarnation of every known node, including this one, sorted by UUID. The
 // caller owns the slice.
-func (r *roster) Members() []fsm.Member {
+func (r *roster) Members() []topology.Member {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	return r.table.members()
@@ -63,12 +62,12 @@ func (r *roster) Members() []fsm.Member {
 
 // Member returns the current incarnation of a node, and whether the node is known. It does not
 // allocate.
-func (r *roster) Member(uuid string) (fsm.Member, bool) {
+func (r *roster) Member(uuid string) (topology.Member, bool) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	entry, ok := r.table.rows[uuid]
 	if !ok {
-		return fsm.Member{}, false
+		return topology.Member{}, false
 	}
 	return entry.member, true
 }

@@ -6,7 +6,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/skshohagmiah/clusterkit/raftstore/fsm"
+	"github.com/skshohagmiah/clusterkit/internal/topology"
 )
 
 const (
@@ -29,34 +29,34 @@ type table struct {
 
 // row holds a node's current incarnation and the crash reports about any of its incarnations.
 type row struct {
-	member fsm.Member
+	member topology.Member
 	// next is another live incarnation, or the zero value. It replaces member when member is dead or
 	// has left. Until then it may be a duplicate that runs from a copied data directory.
-	next    fsm.Member
-	reports map[fsm.CrashReport]time.Duration // crash reports and their arrival times
+	next    topology.Member
+	reports map[topology.CrashReport]time.Duration // crash reports and their arrival times
 }
 
 // alive reports whether the current incarnation is considered alive.
-func (r *row) alive() bool { return r.member.State == fsm.MemberAlive }
+func (r *row) alive() bool { return r.member.State == topology.MemberAlive }
 
 // contested reports whether another incarnation is waiting to replace the live current one.
 func (r *row) contested() bool { return r.next.Incarnation != 0 && r.alive() }
 
-func newTable(self fsm.Member) *table {
+func newTable(self topology.Member) *table {
 	t := &table{self: self.UUID, rows: make(map[string]*row)}
-	self.State, self.Evidence = fsm.MemberAlive, fsm.EvidenceNone
+	self.State, self.Evidence = topology.MemberAlive, topology.EvidenceNone
 	t.rows[self.UUID] = &row{member: self}
 	return t
 }
 
 // observe applies a memberlist event. m.State is either alive or dead.
-func (t *table) observe(m fsm.Member) bool {
+func (t *table) observe(m topology.Member) bool {
 	if m.UUID == t.self || m.UUID == "" {
 		return false
 	}
-	m.Evidence = fsm.EvidenceNone
-	if m.State == fsm.MemberDead {
-		m.Evidence = fsm.EvidenceSilence
+	m.Evidence = topology.EvidenceNone
+	if m.State == topology.MemberDead {
+		m.Evidence = topology.EvidenceSilence
 	}
 	r, ok := t.rows[m.UUID]
 	if !ok {
@@ -75,12 +75,12 @@ func (t *table) observe(m fsm.Member) bool {
 		return false
 	}
 	// A crash or a leave is stronger evidence than the failed probes that follow it.
-	exited := r.member.Evidence == fsm.EvidenceCrash || r.member.State == fsm.MemberLeft
-	if exited && m.State != fsm.MemberAlive {
+	exited := r.member.Evidence == topology.EvidenceCrash || r.member.State == topology.MemberLeft
+	if exited && m.State != topology.MemberAlive {
 		return false
 	}
 	r.member = m
-	if m.State == fsm.MemberAlive {
+	if m.State == topology.MemberAlive {
 		r.refute(m.Incarnation)
 	}
 	r.promoteNext()
@@ -91,14 +91,14 @@ func (t *table) observe(m fsm.Member) bool {
 // incarnation that the topology lists as active, or 0.
 //
 // A node that has just started learns all recent incarnations of a peer in any order, so the latest one waits.
-func (r *row) observeOther(m fsm.Member, active uint64) bool {
+func (r *row) observeOther(m topology.Member, active uint64) bool {
 	switch {
 	case m.Incarnation == r.member.LastExited:
 		return false // a stale event for an incarnation that has exited
-	case m.State == fsm.MemberAlive && (m.Incarnation >= r.next.Incarnation || m.Incarnation == active):
+	case m.State == topology.MemberAlive && (m.Incarnation >= r.next.Incarnation || m.Incarnation == active):
 		r.next = m
 	case m.Incarnation == r.next.Incarnation:
-		r.next = fsm.Member{}
+		r.next = topology.Member{}
 	}
 	return r.promoteNext()
 }
@@ -112,11 +112,11 @@ func (r *row) promoteNext() bool {
 	if r.alive() || r.next.Incarnation == 0 {
 		return false
 	}
-	if r.member.Evidence == fsm.EvidenceCrash && r.next.Incarnation < r.member.Incarnation {
+	if r.member.Evidence == topology.EvidenceCrash && r.next.Incarnation < r.member.Incarnation {
 		return false
 	}
 	r.next.LastExited = r.member.LastExited
-	r.member, r.next = r.next, fsm.Member{}
+	r.member, r.next = r.next, topology.Member{}
 	return true
 }
 
@@ -137,15 +137,15 @@ func (t *table) preferActive(uuid string) bool {
 	}
 	r.next.LastExited = r.member.LastExited
 	r.member, r.next = r.next, r.member
-	if r.next.State != fsm.MemberAlive {
-		r.next = fsm.Member{}
+	if r.next.State != topology.MemberAlive {
+		r.next = topology.Member{}
 	}
 	return true
 }
 
 // refute discards all evidence that an incarnation has exited.
 func (r *row) refute(incarnation uint64) {
-	maps.DeleteFunc(r.reports, func(report fsm.CrashReport, _ time.Duration) bool {
+	maps.DeleteFunc(r.reports, func(report topology.CrashReport, _ time.Duration) bool {
 		return report.Incarnation == incarnation
 	})
 	if r.member.LastExited == incarnation {
@@ -156,19 +156,19 @@ func (r *row) refute(incarnation uint64) {
 // recordLeave records a leave message from an incarnation.
 func (t *table) recordLeave(uuid string, incarnation uint64) bool {
 	r, ok := t.rows[uuid]
-	if !ok || uuid == t.self || (r.member.LastExited == incarnation && r.member.State == fsm.MemberLeft) {
+	if !ok || uuid == t.self || (r.member.LastExited == incarnation && r.member.State == topology.MemberLeft) {
 		return false
 	}
 	r.refute(incarnation)
-	r.markGone(incarnation, fsm.MemberLeft, fsm.EvidenceNone)
+	r.markGone(incarnation, topology.MemberLeft, topology.EvidenceNone)
 	return true
 }
 
 // markGone records that an incarnation has exited.
-func (r *row) markGone(incarnation uint64, state fsm.MemberState, evidence fsm.Evidence) {
+func (r *row) markGone(incarnation uint64, state topology.MemberState, evidence topology.Evidence) {
 	r.member.LastExited = incarnation
 	if r.next.Incarnation == incarnation {
-		r.next = fsm.Member{}
+		r.next = topology.Member{}
 	}
 	if r.member.Incarnation == incarnation {
 		r.member.State, r.member.Evidence = state, evidence
@@ -184,12 +184,12 @@ func (t *table) recordHandshake(uuid string, incarnation uint64) bool {
 		return false
 	}
 	before := r.member
-	if before.Incarnation == incarnation && before.State == fsm.MemberLeft {
+	if before.Incarnation == incarnation && before.State == topology.MemberLeft {
 		return false
 	}
 	r.refute(incarnation)
-	if before.Incarnation == incarnation && before.Evidence == fsm.EvidenceCrash {
-		r.member.State, r.member.Evidence = fsm.MemberAlive, fsm.EvidenceNone
+	if before.Incarnation == incarnation && before.Evidence == topology.EvidenceCrash {
+		r.member.State, r.member.Evidence = topology.MemberAlive, topology.EvidenceNone
 	}
 	return r.member != before
 }
@@ -199,7 +199,7 @@ func (t *table) recordHandshake(uuid string, incarnation uint64) bool {
 //
 // It ignores a node that has no row, because that node's gossip port may be unreachable. A full table
 // is the exception, so that bogus rows cannot lock out a real node.
-func (t *table) recordVerified(m fsm.Member) bool {
+func (t *table) recordVerified(m topology.Member) bool {
 	r, ok := t.rows[m.UUID]
 	if m.UUID == t.self || (!ok && len(t.rows) < maxRows) {
 		return false
@@ -208,19 +208,19 @@ func (t *table) recordVerified(m fsm.Member) bool {
 		r = new(row)
 		t.rows[m.UUID] = r
 	}
-	if r.member.Incarnation == m.Incarnation && r.member.State == fsm.MemberLeft {
+	if r.member.Incarnation == m.Incarnation && r.member.State == topology.MemberLeft {
 		return false // it is shutting down
 	}
 	r.refute(m.Incarnation)
-	m.State, m.Evidence, m.LastExited = fsm.MemberAlive, fsm.EvidenceNone, r.member.LastExited
+	m.State, m.Evidence, m.LastExited = topology.MemberAlive, topology.EvidenceNone, r.member.LastExited
 	changed := r.member != m
-	r.member, r.next = m, fsm.Member{}
+	r.member, r.next = m, topology.Member{}
 	return changed
 }
 
 // recordCrash records a crash report. It marks the incarnation as crashed once two links have ended
 // within reportTTL. They must be two of this node's own links, or links of two different witnesses.
-func (t *table) recordCrash(report fsm.CrashReport, now time.Duration) bool {
+func (t *table) recordCrash(report topology.CrashReport, now time.Duration) bool {
 	r, ok := t.rows[report.UUID]
 	if !ok || report.UUID == t.self || report.Witness == report.UUID || r.member.LastExited == report.Incarnation {
 		return false
@@ -231,9 +231,9 @@ func (t *table) recordCrash(report fsm.CrashReport, now time.Duration) bool {
 	if report.Witness != t.self {
 		report.Link = 0 // count a remote witness once, so that it cannot confirm a crash alone
 	}
-	maps.DeleteFunc(r.reports, func(_ fsm.CrashReport, at time.Duration) bool { return now-at > reportTTL })
+	maps.DeleteFunc(r.reports, func(_ topology.CrashReport, at time.Duration) bool { return now-at > reportTTL })
 	if r.reports == nil {
-		r.reports = make(map[fsm.CrashReport]time.Duration)
+		r.reports = make(map[topology.CrashReport]time.Duration)
 	}
 	r.reports[report] = now
 	links := 0
@@ -245,7 +245,7 @@ func (t *table) recordCrash(report fsm.CrashReport, now time.Duration) bool {
 	if links < linksToConfirm {
 		return false
 	}
-	r.markGone(report.Incarnation, fsm.MemberDead, fsm.EvidenceCrash)
+	r.markGone(report.Incarnation, topology.MemberDead, topology.EvidenceCrash)
 	return true
 }
 
@@ -269,11 +269,11 @@ func (t *table) prune(wanted func(uuid string) bool) {
 	}
 }
 
-func (t *table) members() []fsm.Member {
-	out := make([]fsm.Member, 0, len(t.rows))
+func (t *table) members() []topology.Member {
+	out := make([]topology.Member, 0, len(t.rows))
 	for _, r := range t.rows {
 		out = append(out, r.member)
 	}
-	slices.SortFunc(out, func(a, b fsm.Member) int { return strings.Compare(a.UUID, b.UUID) })
+	slices.SortFunc(out, func(a, b topology.Member) int { return strings.Compare(a.UUID, b.UUID) })
 	return out
 }

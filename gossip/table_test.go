@@ -9,18 +9,18 @@ import (
 
 	"pgregory.net/rapid"
 
-	"github.com/skshohagmiah/clusterkit/raftstore/fsm"
+	"github.com/skshohagmiah/clusterkit/internal/topology"
 )
 
-func member(uuid string, incarnation uint64, state fsm.MemberState) fsm.Member {
-	return fsm.Member{NodeID: "node-" + uuid, UUID: uuid, Incarnation: incarnation, State: state}
+func member(uuid string, incarnation uint64, state topology.MemberState) topology.Member {
+	return topology.Member{NodeID: "node-" + uuid, UUID: uuid, Incarnation: incarnation, State: state}
 }
 
 // tableOf returns the table of node a, in which the other nodes are alive at incarnation 1.
 func tableOf(others ...string) *table {
-	t := newTable(member("a", 1, fsm.MemberAlive))
+	t := newTable(member("a", 1, topology.MemberAlive))
 	for _, uuid := range others {
-		t.observe(member(uuid, 1, fsm.MemberAlive))
+		t.observe(member(uuid, 1, topology.MemberAlive))
 	}
 	return t
 }
@@ -42,10 +42,10 @@ func (t *table) describe(uuid string) string {
 
 func TestTable_Transitions(t *testing.T) {
 	t.Parallel()
-	report := func(uuid, witness string) fsm.CrashReport {
-		return fsm.CrashReport{UUID: uuid, Incarnation: 1, Witness: witness, Link: 1}
+	report := func(uuid, witness string) topology.CrashReport {
+		return topology.CrashReport{UUID: uuid, Incarnation: 1, Witness: witness, Link: 1}
 	}
-	secondLink := fsm.CrashReport{UUID: "b", Incarnation: 1, Witness: "a", Link: 2}
+	secondLink := topology.CrashReport{UUID: "b", Incarnation: 1, Witness: "a", Link: 2}
 	for _, tc := range []struct {
 		name  string
 		apply func(*table)
@@ -57,8 +57,8 @@ func TestTable_Transitions(t *testing.T) {
 			t.recordCrash(secondLink, 0)
 		}, "1 dead crash"},
 		{"two links of one remote witness are not enough", func(t *table) {
-			t.recordCrash(fsm.CrashReport{UUID: "b", Incarnation: 1, Witness: "c", Link: 1}, 0)
-			t.recordCrash(fsm.CrashReport{UUID: "b", Incarnation: 1, Witness: "c", Link: 2}, 0)
+			t.recordCrash(topology.CrashReport{UUID: "b", Incarnation: 1, Witness: "c", Link: 1}, 0)
+			t.recordCrash(topology.CrashReport{UUID: "b", Incarnation: 1, Witness: "c", Link: 2}, 0)
 		}, "1 alive none"},
 		{"two witnesses confirm a crash", func(t *table) {
 			t.recordCrash(report("b", "a"), 0)
@@ -77,39 +77,39 @@ func TestTable_Transitions(t *testing.T) {
 			t.recordCrash(report("b", "b"), 0)
 		}, "1 alive none"},
 		{"verification overrides gossip", func(t *table) {
-			t.observe(member("b", 9, fsm.MemberAlive))
-			t.observe(member("b", 1, fsm.MemberDead))
-			t.observe(member("b", 9, fsm.MemberDead))
-			t.recordVerified(member("b", 1, fsm.MemberAlive))
+			t.observe(member("b", 9, topology.MemberAlive))
+			t.observe(member("b", 1, topology.MemberDead))
+			t.observe(member("b", 9, topology.MemberDead))
+			t.recordVerified(member("b", 1, topology.MemberAlive))
 		}, "1 alive none"},
 		{"verification refutes a crash", func(t *table) {
 			t.recordCrash(report("b", "a"), 0)
 			t.recordCrash(secondLink, 0)
-			t.recordVerified(member("b", 1, fsm.MemberAlive))
+			t.recordVerified(member("b", 1, topology.MemberAlive))
 		}, "1 alive none"},
 		{"verification does not undo a leave", func(t *table) {
 			t.recordLeave("b", 1)
-			t.recordVerified(member("b", 1, fsm.MemberAlive))
+			t.recordVerified(member("b", 1, topology.MemberAlive))
 		}, "1 left none"},
 		{"expired reports do not count", func(t *table) {
 			t.recordCrash(report("b", "a"), 0)
 			t.recordCrash(report("b", "c"), reportTTL+time.Millisecond)
 		}, "1 alive none"},
 		{"one link is not enough even with only two live nodes", func(t *table) {
-			t.observe(member("c", 1, fsm.MemberDead))
-			t.observe(member("d", 1, fsm.MemberDead))
+			t.observe(member("c", 1, topology.MemberDead))
+			t.observe(member("d", 1, topology.MemberDead))
 			t.recordCrash(report("b", "a"), 0)
 		}, "1 alive none"},
 		{"reports apply only to their incarnation", func(t *table) {
-			t.observe(member("b", 2, fsm.MemberAlive))
+			t.observe(member("b", 2, topology.MemberAlive))
 			t.recordCrash(report("b", "a"), 0)
 			t.recordCrash(report("b", "c"), 0)
 		}, "2 alive none, 1 is gone"},
-		{"silence", func(t *table) { t.observe(member("b", 1, fsm.MemberDead)) }, "1 dead silence"},
+		{"silence", func(t *table) { t.observe(member("b", 1, topology.MemberDead)) }, "1 dead silence"},
 		{"silence does not replace a crash", func(t *table) {
 			t.recordCrash(report("b", "a"), 0)
 			t.recordCrash(report("b", "c"), 0)
-			t.observe(member("b", 1, fsm.MemberDead))
+			t.observe(member("b", 1, topology.MemberDead))
 		}, "1 dead crash"},
 		{"a handshake refutes a crash", func(t *table) {
 			t.recordCrash(report("b", "a"), 0)
@@ -129,7 +129,7 @@ func TestTable_Transitions(t *testing.T) {
 		{"leave", func(t *table) { t.recordLeave("b", 1) }, "1 left none"},
 		{"silence after a leave", func(t *table) {
 			t.recordLeave("b", 1)
-			t.observe(member("b", 1, fsm.MemberDead))
+			t.observe(member("b", 1, topology.MemberDead))
 		}, "1 left none"},
 		{"crash reports after a leave", func(t *table) {
 			t.recordLeave("b", 1)
@@ -137,83 +137,83 @@ func TestTable_Transitions(t *testing.T) {
 			t.recordCrash(report("b", "c"), 0)
 		}, "1 left none"},
 		{"a restart", func(t *table) {
-			t.observe(member("b", 1, fsm.MemberDead))
-			t.observe(member("b", 2, fsm.MemberAlive))
+			t.observe(member("b", 1, topology.MemberDead))
+			t.observe(member("b", 2, topology.MemberAlive))
 		}, "2 alive none"},
 		{"reports before and after a restart add up", func(t *table) {
 			t.recordCrash(report("b", "a"), 0)
-			t.observe(member("b", 2, fsm.MemberAlive))
+			t.observe(member("b", 2, topology.MemberAlive))
 			t.recordCrash(report("b", "c"), 0)
 		}, "2 alive none, 1 is gone"},
 		{"an earlier incarnation leaves", func(t *table) {
-			t.observe(member("b", 2, fsm.MemberAlive))
+			t.observe(member("b", 2, topology.MemberAlive))
 			t.recordLeave("b", 1)
 		}, "2 alive none, 1 is gone"},
 		{"an earlier incarnation refutes its crash", func(t *table) {
-			t.observe(member("b", 2, fsm.MemberAlive))
+			t.observe(member("b", 2, topology.MemberAlive))
 			t.recordCrash(report("b", "a"), 0)
 			t.recordCrash(report("b", "c"), 0)
 			t.recordHandshake("b", 1)
 		}, "2 alive none"},
 		{"a new incarnation waits while the old one is alive", func(t *table) {
-			t.observe(member("b", 2, fsm.MemberAlive))
+			t.observe(member("b", 2, topology.MemberAlive))
 		}, "1 alive none"},
 		{"a new incarnation replaces a dead one", func(t *table) {
-			t.observe(member("b", 2, fsm.MemberAlive))
-			t.observe(member("b", 1, fsm.MemberDead))
+			t.observe(member("b", 2, topology.MemberAlive))
+			t.observe(member("b", 1, topology.MemberDead))
 		}, "2 alive none"},
 		{"an earlier incarnation that gossip still lists does not hide a crash", func(t *table) {
-			t.recordVerified(member("b", 2, fsm.MemberAlive))
-			t.observe(member("b", 1, fsm.MemberAlive))
-			t.recordCrash(fsm.CrashReport{UUID: "b", Incarnation: 2, Witness: "a"}, 0)
-			t.recordCrash(fsm.CrashReport{UUID: "b", Incarnation: 2, Witness: "c"}, 0)
-			t.observe(member("b", 1, fsm.MemberAlive))
+			t.recordVerified(member("b", 2, topology.MemberAlive))
+			t.observe(member("b", 1, topology.MemberAlive))
+			t.recordCrash(topology.CrashReport{UUID: "b", Incarnation: 2, Witness: "a"}, 0)
+			t.recordCrash(topology.CrashReport{UUID: "b", Incarnation: 2, Witness: "c"}, 0)
+			t.observe(member("b", 1, topology.MemberAlive))
 		}, "2 dead crash"},
 		{"an earlier incarnation from a restored DataDir replaces a crashed one when it is committed", func(t *table) {
-			t.recordVerified(member("b", 2, fsm.MemberAlive))
-			t.recordCrash(fsm.CrashReport{UUID: "b", Incarnation: 2, Witness: "a"}, 0)
-			t.recordCrash(fsm.CrashReport{UUID: "b", Incarnation: 2, Witness: "c"}, 0)
-			t.observe(member("b", 1, fsm.MemberAlive))
+			t.recordVerified(member("b", 2, topology.MemberAlive))
+			t.recordCrash(topology.CrashReport{UUID: "b", Incarnation: 2, Witness: "a"}, 0)
+			t.recordCrash(topology.CrashReport{UUID: "b", Incarnation: 2, Witness: "c"}, 0)
+			t.observe(member("b", 1, topology.MemberAlive))
 			t.setActive(map[string]uint64{"b": 1})
 		}, "1 alive none, 2 is gone"},
 		{"an earlier incarnation does not displace the waiting one", func(t *table) {
-			t.observe(member("b", 3, fsm.MemberAlive))
-			t.observe(member("b", 2, fsm.MemberAlive))
+			t.observe(member("b", 3, topology.MemberAlive))
+			t.observe(member("b", 2, topology.MemberAlive))
 			t.setActive(map[string]uint64{"b": 3})
 		}, "3 alive none"},
 		{"a committed incarnation displaces a later waiting one", func(t *table) {
 			t.setActive(map[string]uint64{"b": 2})
-			t.observe(member("b", 3, fsm.MemberAlive))
-			t.observe(member("b", 2, fsm.MemberAlive))
+			t.observe(member("b", 3, topology.MemberAlive))
+			t.observe(member("b", 2, topology.MemberAlive))
 		}, "2 alive none"},
 		{"a crashed incarnation does not wait after a committed one has replaced it", func(t *table) {
-			t.recordVerified(member("b", 5, fsm.MemberAlive))
-			t.recordCrash(fsm.CrashReport{UUID: "b", Incarnation: 5, Witness: "a"}, 0)
-			t.recordCrash(fsm.CrashReport{UUID: "b", Incarnation: 5, Witness: "c"}, 0)
+			t.recordVerified(member("b", 5, topology.MemberAlive))
+			t.recordCrash(topology.CrashReport{UUID: "b", Incarnation: 5, Witness: "a"}, 0)
+			t.recordCrash(topology.CrashReport{UUID: "b", Incarnation: 5, Witness: "c"}, 0)
 			t.setActive(map[string]uint64{"b": 2})
-			t.observe(member("b", 2, fsm.MemberAlive))
-			t.observe(member("b", 3, fsm.MemberAlive))
-			t.observe(member("b", 2, fsm.MemberDead))
+			t.observe(member("b", 2, topology.MemberAlive))
+			t.observe(member("b", 3, topology.MemberAlive))
+			t.observe(member("b", 2, topology.MemberDead))
 		}, "3 alive none, 5 is gone"},
 		{"a dead waiting incarnation is not promoted", func(t *table) {
-			t.observe(member("b", 2, fsm.MemberAlive))
-			t.observe(member("b", 2, fsm.MemberDead))
-			t.observe(member("b", 1, fsm.MemberDead))
+			t.observe(member("b", 2, topology.MemberAlive))
+			t.observe(member("b", 2, topology.MemberDead))
+			t.observe(member("b", 1, topology.MemberDead))
 		}, "1 dead silence"},
 		{"a committed incarnation is preferred", func(t *table) {
-			t.observe(member("b", 2, fsm.MemberAlive))
+			t.observe(member("b", 2, topology.MemberAlive))
 			t.setActive(map[string]uint64{"b": 2})
 		}, "2 alive none"},
 		{"an incarnation is committed before gossip sees it", func(t *table) {
 			t.setActive(map[string]uint64{"b": 2})
-			t.observe(member("b", 2, fsm.MemberAlive))
+			t.observe(member("b", 2, topology.MemberAlive))
 		}, "2 alive none"},
 		{"the death of an old incarnation does not affect the new one", func(t *table) {
-			t.observe(member("b", 2, fsm.MemberAlive))
-			t.observe(member("b", 1, fsm.MemberDead))
+			t.observe(member("b", 2, topology.MemberAlive))
+			t.observe(member("b", 1, topology.MemberDead))
 		}, "2 alive none"},
 		{"pruned when dead and not wanted", func(t *table) {
-			t.observe(member("b", 1, fsm.MemberDead))
+			t.observe(member("b", 1, topology.MemberDead))
 			t.prune(func(string) bool { return false })
 		}, "unknown"},
 		{"not pruned while alive", func(t *table) { t.prune(func(string) bool { return false }) }, "1 alive none"},
@@ -236,7 +236,7 @@ func TestTable_Invariants(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		members := tableOf()
 		uuids := []string{"a", "b", "c", "d", "e"}
-		before := make(map[string]fsm.Member)
+		before := make(map[string]topology.Member)
 		witnesses := make(map[string]map[string]bool) // witnesses by member name
 		now := time.Duration(0)
 		for range rapid.IntRange(1, 200).Draw(t, "events") {
@@ -245,7 +245,8 @@ func TestTable_Invariants(t *testing.T) {
 			now += time.Duration(rapid.IntRange(0, 3000).Draw(t, "ms")) * time.Millisecond
 			switch rapid.IntRange(0, 3).Draw(t, "event") {
 			case 0:
-				state := rapid.SampledFrom([]fsm.MemberState{fsm.MemberAlive, fsm.MemberDead}).Draw(t, "state")
+				states := []topology.MemberState{topology.MemberAlive, topology.MemberDead}
+				state := rapid.SampledFrom(states).Draw(t, "state")
 				members.observe(member(uuid, incarnation, state))
 			case 1:
 				witness := rapid.SampledFrom(uuids).Draw(t, "witness")
@@ -254,30 +255,30 @@ func TestTable_Invariants(t *testing.T) {
 					witnesses[key] = make(map[string]bool)
 				}
 				witnesses[key][witness] = true
-				members.recordCrash(fsm.CrashReport{UUID: uuid, Incarnation: incarnation, Witness: witness}, now)
+				members.recordCrash(topology.CrashReport{UUID: uuid, Incarnation: incarnation, Witness: witness}, now)
 			case 2:
 				members.recordHandshake(uuid, incarnation)
 			case 3:
 				members.recordLeave(uuid, incarnation)
 			}
 			rows := members.members()
-			if !slices.IsSortedFunc(rows, func(a, b fsm.Member) int { return cmpString(a.UUID, b.UUID) }) {
+			if !slices.IsSortedFunc(rows, func(a, b topology.Member) int { return cmpString(a.UUID, b.UUID) }) {
 				t.Fatalf("members are not sorted by UUID: %v", rows)
 			}
 			for _, m := range rows {
-				if m.UUID == "a" && (m.State != fsm.MemberAlive || m.Incarnation != 1) {
+				if m.UUID == "a" && (m.State != topology.MemberAlive || m.Incarnation != 1) {
 					t.Fatalf("the local node is %+v, want alive at incarnation 1", m)
 				}
 				was := before[m.UUID]
-				if was.State == fsm.MemberAlive && m.Incarnation != was.Incarnation &&
+				if was.State == topology.MemberAlive && m.Incarnation != was.Incarnation &&
 					incarnation != was.Incarnation {
 					t.Fatalf("live member %+v was replaced by %+v", was, m)
 				}
 				before[m.UUID] = m
-				if m.Evidence == fsm.EvidenceCrash && len(witnesses[memberName(m.UUID, m.Incarnation)]) == 0 {
+				if m.Evidence == topology.EvidenceCrash && len(witnesses[memberName(m.UUID, m.Incarnation)]) == 0 {
 					t.Fatalf("%+v: a crash without a witness", m)
 				}
-				if (m.State == fsm.MemberDead) != (m.Evidence != fsm.EvidenceNone) {
+				if (m.State == topology.MemberDead) != (m.Evidence != topology.EvidenceNone) {
 					t.Fatalf("%+v: evidence and state disagree", m)
 				}
 			}
@@ -320,13 +321,13 @@ func TestLinkTargets(t *testing.T) {
 func TestTable_VerifiedUnknownNode(t *testing.T) {
 	t.Parallel()
 	table := tableOf()
-	if table.recordVerified(member("b", 1, fsm.MemberAlive)) {
+	if table.recordVerified(member("b", 1, topology.MemberAlive)) {
 		t.Error("added a node that gossip has never seen")
 	}
 	for i := range maxRows {
-		table.observe(member(fmt.Sprint("x", i), 1, fsm.MemberAlive))
+		table.observe(member(fmt.Sprint("x", i), 1, topology.MemberAlive))
 	}
-	if !table.recordVerified(member("b", 1, fsm.MemberAlive)) || table.describe("b") != "1 alive none" {
+	if !table.recordVerified(member("b", 1, topology.MemberAlive)) || table.describe("b") != "1 alive none" {
 		t.Errorf("row in a full table = %s, want alive", table.describe("b"))
 	}
 }

@@ -15,8 +15,8 @@ import (
 	"time"
 
 	"github.com/skshohagmiah/clusterkit/internal/auth/certs"
+	"github.com/skshohagmiah/clusterkit/internal/topology"
 	"github.com/skshohagmiah/clusterkit/internal/transport/peer"
-	"github.com/skshohagmiah/clusterkit/raftstore/fsm"
 )
 
 // portLinks implements Links on a cluster port, as package node does in production.
@@ -83,7 +83,7 @@ func (ca testCA) newNode(uuid string, incarnation uint64) (*Gossip, *peer.Port) 
 	g, err := New(Config{
 		ClusterID: ca.t.Name(), Profile: WAN, Network: loopback{}, Links: portLinks{port},
 		Logger: slog.New(slog.DiscardHandler),
-		Self: fsm.Member{
+		Self: topology.Member{
 			NodeID: "node-" + uuid, UUID: uuid, Incarnation: incarnation,
 			RaftAddr: port.Addr().String(), HTTPAddr: "127.0.0.1:1", GossipAddr: "127.0.0.1:0",
 		},

@@ -11,7 +11,7 @@ import (
 
 	"github.com/skshohagmiah/clusterkit/internal/testutil/bubble"
 	"github.com/skshohagmiah/clusterkit/internal/testutil/simnet"
-	"github.com/skshohagmiah/clusterkit/raftstore/fsm"
+	"github.com/skshohagmiah/clusterkit/internal/topology"
 )
 
 // A node ignores an unencrypted ping, with or without configured keys. An unencrypted memberlist is the
@@ -23,7 +23,7 @@ func TestGossip_IgnoresUnencryptedPing(t *testing.T) {
 			return func(host *simnet.Host) (io.Closer, error) {
 				g, err := New(Config{
 					ClusterID: "c1", Network: host, Keys: keys, Logger: slog.New(slog.DiscardHandler),
-					Self: fsm.Member{
+					Self: topology.Member{
 						NodeID: "node-a", UUID: "a", Incarnation: 1,
 						RaftAddr: "10.0.0.1:9001", HTTPAddr: "10.0.0.1:8080", GossipAddr: "10.0.0.1:7946",
 					},

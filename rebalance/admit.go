@@ -30,7 +30,7 @@ func (e InUseError) Error() string { return e.Message }
 // Admit returns nil if the leader may commit the registration of n. It returns [ErrNotSeen] if the node
 // should retry, and an [InUseError] if another node conflicts with it. Any other error is permanent and
 // includes advice for the operator. Admit is pure. member returns what gossip knows about a UUID.
-func Admit(t *topology.Topology, member func(uuid string) (fsm.Member, bool), n topology.Node) error {
+func Admit(t *topology.Topology, member func(uuid string) (topology.Member, bool), n topology.Node) error {
 	if err := n.Validate(); err != nil {
 		return err
 	}
@@ -46,7 +46,7 @@ func Admit(t *topology.Topology, member func(uuid string) (fsm.Member, bool), n 
 	if old := t.Node(n.ID); old != nil && old.UUID != n.UUID {
 		m, seen := member(old.UUID)
 		oldAlive := old.State == topology.NodeActive ||
-			(seen && m.Incarnation >= old.Incarnation && m.State == fsm.MemberAlive)
+			(seen && m.Incarnation >= old.Incarnation && m.State == topology.MemberAlive)
 		// Two processes cannot listen on one address. The old process must have exited,
 		// and the leader will soon mark it down.
 		sameAddr := old.RaftAddr == n.RaftAddr
@@ -69,7 +69,7 @@ func Admit(t *topology.Topology, member func(uuid string) (fsm.Member, bool), n 
 		}
 	}
 	m, seen := member(n.UUID)
-	if !seen || m.Incarnation != n.Incarnation || m.State == fsm.MemberDead || m.State == fsm.MemberLeft {
+	if !seen || m.Incarnation != n.Incarnation || m.State == topology.MemberDead || m.State == topology.MemberLeft {
 		return ErrNotSeen
 	}
 	return nil

@@ -5,7 +5,6 @@ import (
 	"testing"
 
 	"github.com/skshohagmiah/clusterkit/internal/topology"
-	"github.com/skshohagmiah/clusterkit/raftstore/fsm"
 )
 
 func TestAdmit(t *testing.T) {
@@ -13,12 +12,12 @@ func TestAdmit(t *testing.T) {
 	sim := newSimCluster(t, 4, 2, 2)
 	sim.join(0) // starts incarnation 2
 	sim.join(1)
-	sim.setGossipState(1, fsm.MemberDead, fsm.EvidenceCrash)
+	sim.setGossipState(1, topology.MemberDead, topology.EvidenceCrash)
 	sim.converge()
 	newNode := topology.Node{
 		ID: "node-09", UUID: "u-9", Incarnation: 1, IP: "a:1", RaftAddr: "a:2", GossipAddr: "a:3", Weight: 1,
 	}
-	seen := []fsm.Member{{NodeID: "node-09", UUID: "u-9", Incarnation: 1, State: fsm.MemberAlive}}
+	seen := []topology.Member{{NodeID: "node-09", UUID: "u-9", Incarnation: 1, State: topology.MemberAlive}}
 	with := func(f func(*topology.Node)) topology.Node { n := newNode; f(&n); return n }
 	restarted := func(i int, incarnation uint64) topology.Node {
 		return with(func(n *topology.Node) { n.ID, n.UUID, n.Incarnation = nodeID(i), "u-"+nodeID(i), incarnation })
@@ -26,7 +25,7 @@ func TestAdmit(t *testing.T) {
 	for _, tc := range []struct {
 		name    string
 		node    topology.Node
-		members []fsm.Member
+		members []topology.Member
 		want    string // a substring of the error, or "" for success
 	}{
 		{"new node", newNode, seen, ""},
@@ -56,7 +55,7 @@ func TestAdmit(t *testing.T) {
 		{"stale DataDir", restarted(1, 1), nil, "DataDir of node node-01 is older"},
 		{"no id", with(func(n *topology.Node) { n.ID = "" }), seen, "node ID"},
 	} {
-		member := func(uuid string) (fsm.Member, bool) {
+		member := func(uuid string) (topology.Member, bool) {
 			m, ok := indexMembers(tc.members)[uuid]
 			return m, ok
 		}

@@ -25,8 +25,8 @@ func steadyStateInput(tb testing.TB, partitions, nodes int) Input {
 	for i := range nodes {
 		n := topology.Node{ID: fmt.Sprintf("n%04d", i), UUID: fmt.Sprintf("u-n%04d", i), Incarnation: 1, Weight: 1}
 		cmds = append(cmds, fsm.RegisterNode{Node: n})
-		in.Members = append(in.Members, fsm.Member{
-			NodeID: n.ID, UUID: n.UUID, Incarnation: 1, State: fsm.MemberAlive,
+		in.Members = append(in.Members, topology.Member{
+			NodeID: n.ID, UUID: n.UUID, Incarnation: 1, State: topology.MemberAlive,
 		})
 	}
 	in.Topology, _ = fsm.Apply(in.Topology, 1, fsm.Entry{Commands: cmds})

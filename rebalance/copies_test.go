@@ -83,7 +83,7 @@ func TestCopy_StuckCopiesDoNotBlockHealing(t *testing.T) {
 	if stuck == 0 {
 		t.Fatal("no copy to the new node started")
 	}
-	sim.setGossipState(3, fsm.MemberDead, fsm.EvidenceCrash)
+	sim.setGossipState(3, topology.MemberDead, topology.EvidenceCrash)
 	sim.runFor(2*time.Minute, 4)
 	if n := sim.underReplicated(); n > stuck {
 		t.Errorf("%d partitions lack a replica while %d copies hang", n, stuck)
@@ -130,7 +130,7 @@ func TestMassFailure_PauseExpires(t *testing.T) {
 	sim := newSimCluster(t, 64, 3, 5)
 	sim.converge()
 	for _, i := range []int{3, 4} {
-		sim.setGossipState(i, fsm.MemberDead, fsm.EvidenceCrash)
+		sim.setGossipState(i, topology.MemberDead, topology.EvidenceCrash)
 	}
 	sim.runFor(90*time.Second, -1)
 	pause := sim.topo.Pause
@@ -160,7 +160,7 @@ func TestHeal_RollingReplacementKeepsLiveReplica(t *testing.T) {
 	sim.converge()
 	stop := func(i int) {
 		sim.apply(fsm.FailNode{Node: nodeID(i), UUID: "u-" + nodeID(i), Incarnation: 1, Reason: topology.DownStopped})
-		sim.setGossipState(i, fsm.MemberLeft, fsm.EvidenceNone)
+		sim.setGossipState(i, topology.MemberLeft, topology.EvidenceNone)
 	}
 	for i := 1; i < 6; i++ { // node-00 is the Raft leader and keeps running
 		sim.join(i + 2)

@@ -69,7 +69,7 @@ func TestMismatch_KeepsEveryReplicaUntilItEnds(t *testing.T) {
 	for name, change := range map[string]func(*simCluster){
 		"join":  func(*simCluster) {},
 		"drain": func(sim *simCluster) { sim.apply(fsm.SetIntent{Node: nodeID(1), Intent: topology.IntentDrain}) },
-		"crash": func(sim *simCluster) { sim.setGossipState(1, fsm.MemberDead, fsm.EvidenceCrash) },
+		"crash": func(sim *simCluster) { sim.setGossipState(1, topology.MemberDead, topology.EvidenceCrash) },
 		"lower replication factor": func(sim *simCluster) {
 			sim.apply(fsm.Configure{Settings: topology.Settings{ReplicationFactor: 1}})
 		},

@@ -95,7 +95,7 @@ func TestLeave_CrashHealsImmediately(t *testing.T) {
 	t.Parallel()
 	sim := newBalancedCluster(t, 16, 2, 4)
 	sim.apply(fsm.SetIntent{Node: nodeID(1), Intent: topology.IntentLeave})
-	sim.setGossipState(1, fsm.MemberDead, fsm.EvidenceCrash)
+	sim.setGossipState(1, topology.MemberDead, topology.EvidenceCrash)
 	sim.converge() // no time passes
 	if sim.copies == 0 || sim.topo.Node(nodeID(1)) != nil {
 		t.Errorf("got %d copies and node record %+v, want some copies and no record",

@@ -38,7 +38,7 @@ type Input struct {
 	// Topology is the latest committed topology.
 	Topology *topology.Topology
 	// Members is the gossip membership list.
-	Members []fsm.Member
+	Members []topology.Member
 	// Self is the leader's UUID. The leader never marks its current incarnation down.
 	Self string
 	// Now is the time on the leader's monotonic clock. Only differences are meaningful.
@@ -77,7 +77,7 @@ type (
 	// Incarnation identifies one process lifetime of a node.
 	Incarnation = topology.Incarnation
 	// Lease is the state of a node's lease, as the leader sees it.
-	Lease = fsm.Lease
+	Lease = topology.Lease
 )
 
 // Output is the result of [Plan].
@@ -290,8 +290,8 @@ func (in *Input) hasHeldFor(f fact, duration time.Duration, out *Output) bool {
 }
 
 // indexMembers returns the members by UUID.
-func indexMembers(members []fsm.Member) map[string]fsm.Member {
-	byUUID := make(map[string]fsm.Member, len(members))
+func indexMembers(members []topology.Member) map[string]topology.Member {
+	byUUID := make(map[string]topology.Member, len(members))
 	for _, m := range members {
 		byUUID[m.UUID] = m
 	}

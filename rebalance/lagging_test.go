@@ -36,7 +36,7 @@ func TestLaggingReplicas_DoNotBlockMoves(t *testing.T) {
 	t.Parallel()
 	for name, remove := range map[string]func(*simCluster){
 		"drain": func(sim *simCluster) { sim.apply(fsm.SetIntent{Node: nodeID(1), Intent: topology.IntentDrain}) },
-		"heal":  func(sim *simCluster) { sim.setGossipState(1, fsm.MemberDead, fsm.EvidenceCrash) },
+		"heal":  func(sim *simCluster) { sim.setGossipState(1, topology.MemberDead, topology.EvidenceCrash) },
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()

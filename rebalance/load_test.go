@@ -382,7 +382,7 @@ func TestLoad_FillsANodeThatReturns(t *testing.T) {
 	c := newLoadedCluster(t, 256, 16)
 	rates := c.skewedTo(1, 2)
 	c.serve(15*time.Minute, rates)
-	c.setGossipState(3, fsm.MemberLeft, "")
+	c.setGossipState(3, topology.MemberLeft, "")
 	c.converge()
 	c.serve(30*time.Second, rates)
 	c.join(3)
@@ -405,7 +405,7 @@ func TestLoad_LeavesNoNodeEmpty(t *testing.T) {
 	}
 	c.serve(15*time.Minute, rates)
 	for node := range 5 {
-		c.setGossipState(node, fsm.MemberLeft, "")
+		c.setGossipState(node, topology.MemberLeft, "")
 		c.converge()
 		c.join(node)
 		c.serve(15*time.Minute, rates)

@@ -66,7 +66,7 @@ type Loop struct {
 type LoopConfig struct {
 	Store Store
 	// Members returns the gossip membership list.
-	Members func() []fsm.Member
+	Members func() []topology.Member
 	// Lease returns the leader's view of the lease for the node's current period of activity. Once it
 	// reports a lease as expired, it must keep doing so.
 	Lease func(n *topology.Node) Lease

@@ -26,7 +26,7 @@ type loopFixture struct {
 	term      uint64 // 0 while another node leads
 	entries   []fsm.Entry
 	commitErr error // if set, Commit fails with this error
-	members   []fsm.Member
+	members   []topology.Member
 	leases    map[string]Lease // by UUID
 	behind    bool             // if set, WaitVersion blocks until its context is done
 	waitCalls int              // the number of WaitVersion calls
@@ -63,7 +63,7 @@ func (fixture *loopFixture) apply(cmds ...fsm.Command) {
 func (fixture *loopFixture) join(i int) {
 	n := topology.Node{ID: nodeID(i), UUID: "u-" + nodeID(i), Incarnation: 1, Weight: 1}
 	fixture.members = append(slices.Clone(fixture.members),
-		fsm.Member{NodeID: n.ID, UUID: n.UUID, Incarnation: 1, State: fsm.MemberAlive})
+		topology.Member{NodeID: n.ID, UUID: n.UUID, Incarnation: 1, State: topology.MemberAlive})
 	fixture.leases[n.UUID] = Lease{Renewing: true}
 	fixture.apply(fsm.RegisterNode{Node: n})
 }
@@ -80,7 +80,7 @@ func (fixture *loopFixture) Topology() *topology.Topology {
 	return fixture.topo
 }
 
-func (fixture *loopFixture) Members() []fsm.Member {
+func (fixture *loopFixture) Members() []topology.Member {
 	fixture.mu.Lock()
 	defer fixture.mu.Unlock()
 	return fixture.members
@@ -213,7 +213,8 @@ func TestLoop_FailsOverOnLeaseExpiry(t *testing.T) {
 			// Gossip reports a node dead while it renews its lease. The loop only logs one warning.
 			fixture.update(func() {
 				fixture.members = slices.Clone(fixture.members)
-				fixture.members[1].State, fixture.members[1].Evidence = fsm.MemberDead, fsm.EvidenceSilence
+				fixture.members[1].State = topology.MemberDead
+				fixture.members[1].Evidence = topology.EvidenceSilence
 				fixture.leases["u-"+nodeID(1)] = Lease{Renewing: true, Remaining: time.Second}
 			})
 			advanceClock(10 * time.Second)
@@ -266,9 +267,9 @@ func TestLoop_LogsRecurringProblem(t *testing.T) {
 			for i := range 4 {
 				fixture.update(func() {
 					fixture.members = slices.Clone(fixture.members)
-					fixture.members[1].State, fixture.members[1].Evidence = fsm.MemberAlive, ""
+					fixture.members[1].State, fixture.members[1].Evidence = topology.MemberAlive, ""
 					if i%2 == 1 {
-						fixture.members[1].State, fixture.members[1].Evidence = fsm.MemberDead, fsm.EvidenceSilence
+						fixture.members[1].State, fixture.members[1].Evidence = topology.MemberDead, topology.EvidenceSilence
 					}
 				})
 				advanceClock(10 * time.Second)

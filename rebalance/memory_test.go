@@ -10,7 +10,7 @@ import (
 
 // crashAndRestart crashes a node and restarts it a second later.
 func (sim *simCluster) crashAndRestart(i int) {
-	sim.setGossipState(i, fsm.MemberDead, fsm.EvidenceCrash)
+	sim.setGossipState(i, topology.MemberDead, topology.EvidenceCrash)
 	sim.converge()
 	sim.advance(time.Second)
 	sim.join(i)
@@ -83,7 +83,7 @@ func TestFlapping_Detection(t *testing.T) {
 		}, false},
 		{"graceful stops", func(sim *simCluster) {
 			for range 4 {
-				sim.setGossipState(1, fsm.MemberLeft, fsm.EvidenceNone)
+				sim.setGossipState(1, topology.MemberLeft, topology.EvidenceNone)
 				sim.converge()
 				sim.join(1)
 				sim.converge()
@@ -189,7 +189,7 @@ func TestRestart_AnnouncementTimers(t *testing.T) {
 		sim = newBalancedCluster(t, 16, 3, 5)
 		sim.apply(fsm.ExpectRestart{Node: nodeID(1), TTL: tc.ttl})
 		sim.converge()
-		sim.setGossipState(1, fsm.MemberLeft, fsm.EvidenceNone)
+		sim.setGossipState(1, topology.MemberLeft, topology.EvidenceNone)
 		sim.converge()
 		sim.advance(tc.kept)
 		sim.converge()
@@ -214,7 +214,7 @@ func TestNodeRemoval_KeepsCordonedAndDrainedNodes(t *testing.T) {
 		sim := newBalancedCluster(t, 8, 2, 5)
 		sim.apply(fsm.SetIntent{Node: nodeID(1), Intent: intent})
 		sim.converge()
-		sim.setGossipState(1, fsm.MemberLeft, fsm.EvidenceNone)
+		sim.setGossipState(1, topology.MemberLeft, topology.EvidenceNone)
 		sim.converge()
 		sim.advance(2 * time.Minute)
 		sim.converge()

@@ -133,7 +133,7 @@ func TestCordon_KeepsReplicasAndGainsNone(t *testing.T) {
 	before := sim.load(1)
 	sim.apply(fsm.SetIntent{Node: nodeID(1), Intent: topology.IntentCordon})
 	sim.converge()
-	sim.setGossipState(2, fsm.MemberDead, fsm.EvidenceCrash)
+	sim.setGossipState(2, topology.MemberDead, topology.EvidenceCrash)
 	sim.converge()
 	sim.advance(2 * time.Minute)
 	sim.converge()
@@ -151,7 +151,7 @@ func TestRestart_HandsOverAndDelaysHealing(t *testing.T) {
 	if l := sim.load(1); l.Primaries != 0 || l.Replicas != before.Replicas || sim.copies != 0 {
 		t.Fatalf("after the announcement: got load %+v and %d copies, want only the primaries moved", l, sim.copies)
 	}
-	sim.setGossipState(1, fsm.MemberLeft, fsm.EvidenceNone)
+	sim.setGossipState(1, topology.MemberLeft, topology.EvidenceNone)
 	sim.converge()
 	sim.advance(4 * time.Minute)
 	sim.converge()
@@ -180,7 +180,7 @@ func TestPause_StopsCopiesButNotFailover(t *testing.T) {
 	t.Parallel()
 	sim := newBalancedCluster(t, 32, 3, 5)
 	sim.apply(fsm.PauseMoves{Pause: topology.Pause{Reason: topology.PauseOperator, TTL: 10 * time.Minute}})
-	sim.setGossipState(2, fsm.MemberDead, fsm.EvidenceCrash)
+	sim.setGossipState(2, topology.MemberDead, topology.EvidenceCrash)
 	sim.converge()
 	sim.advance(5 * time.Minute)
 	sim.converge()
@@ -204,7 +204,7 @@ func TestMassFailure_PausesHealing(t *testing.T) {
 	t.Parallel()
 	sim := newBalancedCluster(t, 32, 3, 6)
 	for _, i := range []int{1, 2, 3} {
-		sim.setGossipState(i, fsm.MemberDead, fsm.EvidenceSilence)
+		sim.setGossipState(i, topology.MemberDead, topology.EvidenceSilence)
 		sim.leases[Incarnation{UUID: "u-" + nodeID(i), Number: 1}] = Lease{Expired: true}
 	}
 	sim.converge()
@@ -237,7 +237,7 @@ func TestMassFailure_OperatorCanResume(t *testing.T) {
 	t.Parallel()
 	sim := newBalancedCluster(t, 32, 3, 6)
 	for _, i := range []int{1, 2, 3} {
-		sim.setGossipState(i, fsm.MemberDead, fsm.EvidenceCrash)
+		sim.setGossipState(i, topology.MemberDead, topology.EvidenceCrash)
 	}
 	sim.converge()
 	sim.apply(fsm.ResumeMoves{})
@@ -251,7 +251,7 @@ func TestMassFailure_OperatorCanResume(t *testing.T) {
 func TestMassFailure_IgnoresOneOfThree(t *testing.T) {
 	t.Parallel()
 	sim := newBalancedCluster(t, 16, 2, 3)
-	sim.setGossipState(1, fsm.MemberDead, fsm.EvidenceCrash)
+	sim.setGossipState(1, topology.MemberDead, topology.EvidenceCrash)
 	sim.converge()
 	if sim.topo.Pause != nil {
 		t.Errorf("pause = %+v, want none", sim.topo.Pause)
@@ -262,7 +262,7 @@ func TestFlapping_NodeHasNoPrimaries(t *testing.T) {
 	t.Parallel()
 	sim := newBalancedCluster(t, 32, 3, 4)
 	for range 3 {
-		sim.setGossipState(1, fsm.MemberDead, fsm.EvidenceCrash)
+		sim.setGossipState(1, topology.MemberDead, topology.EvidenceCrash)
 		sim.converge()
 		sim.advance(2 * time.Second)
 		sim.join(1)
@@ -288,7 +288,7 @@ func TestFlapping_NodeHasNoPrimaries(t *testing.T) {
 	sim.checkHealthy(t, "mark cleared")
 	// Graceful stops do not count as flaps.
 	for range 5 {
-		sim.setGossipState(2, fsm.MemberLeft, fsm.EvidenceNone)
+		sim.setGossipState(2, topology.MemberLeft, topology.EvidenceNone)
 		sim.converge()
 		sim.advance(time.Second)
 		sim.join(2)
@@ -361,7 +361,7 @@ func TestCopy_FailureChoosesAnotherNode(t *testing.T) {
 func TestCopy_FailedReplicaStaysWithoutAlternative(t *testing.T) {
 	t.Parallel()
 	sim := newBalancedCluster(t, 8, 3, 3)
-	sim.setGossipState(2, fsm.MemberDead, fsm.EvidenceCrash)
+	sim.setGossipState(2, topology.MemberDead, topology.EvidenceCrash)
 	sim.converge()
 	sim.join(2)
 	sim.failCopies(2)
@@ -398,7 +398,7 @@ func TestRebalance_IsRecorded(t *testing.T) {
 func TestNodeRemoval_AfterRetentionOrLeave(t *testing.T) {
 	t.Parallel()
 	sim := newBalancedCluster(t, 8, 2, 4)
-	sim.setGossipState(1, fsm.MemberDead, fsm.EvidenceCrash)
+	sim.setGossipState(1, topology.MemberDead, topology.EvidenceCrash)
 	sim.converge()
 	sim.advance(30 * time.Second)
 	sim.converge()
@@ -412,7 +412,7 @@ func TestNodeRemoval_AfterRetentionOrLeave(t *testing.T) {
 	}
 	sim.apply(fsm.SetIntent{Node: nodeID(2), Intent: topology.IntentLeave})
 	sim.converge()
-	sim.setGossipState(2, fsm.MemberDead, fsm.EvidenceCrash)
+	sim.setGossipState(2, topology.MemberDead, topology.EvidenceCrash)
 	sim.converge()
 	if sim.topo.Node(nodeID(2)) != nil {
 		t.Error("the record of a leaving node without replicas still exists after its crash")
@@ -434,7 +434,7 @@ func TestNodeRemoval_KeepsRecordsThatHaveAnEffect(t *testing.T) {
 		if tc.drain {
 			sim.apply(fsm.SetIntent{Node: nodeID(1), Intent: topology.IntentDrain})
 		}
-		sim.setGossipState(1, fsm.MemberDead, fsm.EvidenceCrash)
+		sim.setGossipState(1, topology.MemberDead, topology.EvidenceCrash)
 		sim.converge()
 		sim.advance(tc.want - time.Hour)
 		sim.converge()

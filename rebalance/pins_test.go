@@ -102,7 +102,7 @@ func TestPin_RoleLeavesWhileTheNodeCannotServeAndReturns(t *testing.T) {
 			func(sim *simCluster, _ int) {
 				sim.apply(fsm.ExpectRestart{Node: nodeID(1), TTL: time.Minute})
 				sim.converge()
-				sim.setGossipState(1, fsm.MemberLeft, fsm.EvidenceNone)
+				sim.setGossipState(1, topology.MemberLeft, topology.EvidenceNone)
 			},
 			func(sim *simCluster, _ int) { sim.join(1) },
 		},
@@ -137,7 +137,9 @@ func TestPin_RoleLeavesWhileTheNodeCannotServeAndReturns(t *testing.T) {
 func TestPin_DoesNotDelayHealingOrADrain(t *testing.T) {
 	t.Parallel()
 	for name, event := range map[string]func(*simCluster){
-		"stop without a return": func(sim *simCluster) { sim.setGossipState(1, fsm.MemberLeft, fsm.EvidenceNone) },
+		"stop without a return": func(sim *simCluster) {
+			sim.setGossipState(1, topology.MemberLeft, topology.EvidenceNone)
+		},
 		"drain": func(sim *simCluster) {
 			sim.apply(fsm.SetIntent{Node: nodeID(1), Intent: topology.IntentDrain})
 		},

@@ -165,7 +165,7 @@ func TestManualMove_Completes(t *testing.T) {
 			}
 		}
 	}
-	sim.setGossipState(3, fsm.MemberDead, fsm.EvidenceCrash)
+	sim.setGossipState(3, topology.MemberDead, topology.EvidenceCrash)
 	sim.converge()
 	if _, err := ManualMove(sim.topo, p.ID, "", nodeID(3)); err == nil || !strings.Contains(err.Error(), "is down") {
 		t.Errorf("move to a down node: got error %v", err)
@@ -176,7 +176,7 @@ func TestConflicts_AdviceFitsTheShortage(t *testing.T) {
 	t.Parallel()
 	const shortage = "3 replicas wanted, but the nodes allow only "
 	crash := func(sim *simCluster) {
-		sim.setGossipState(2, fsm.MemberDead, fsm.EvidenceCrash)
+		sim.setGossipState(2, topology.MemberDead, topology.EvidenceCrash)
 		sim.converge()
 	}
 	drain := func(sim *simCluster) { sim.apply(fsm.SetIntent{Node: nodeID(1), Intent: topology.IntentDrain}) }

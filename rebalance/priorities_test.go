@@ -25,20 +25,20 @@ func TestMassFailure_Thresholds(t *testing.T) {
 	for _, tc := range []struct {
 		nodes, lost int
 		apart       time.Duration
-		state       fsm.MemberState
+		state       topology.MemberState
 		want        bool
 	}{
-		{3, 1, 0, fsm.MemberDead, false},
-		{3, 2, 0, fsm.MemberDead, false}, // the cluster is too small
-		{4, 1, 0, fsm.MemberDead, false},
-		{4, 2, 0, fsm.MemberDead, true},
-		{6, 2, 0, fsm.MemberDead, false}, // exactly a third
-		{6, 3, 0, fsm.MemberDead, true},
-		{6, 3, 14 * time.Second, fsm.MemberDead, true},
-		{6, 3, 16 * time.Second, fsm.MemberDead, false}, // the first failure is outside the window
-		{9, 3, 0, fsm.MemberDead, false},
-		{9, 4, 0, fsm.MemberDead, true},
-		{6, 5, 0, fsm.MemberLeft, false},
+		{3, 1, 0, topology.MemberDead, false},
+		{3, 2, 0, topology.MemberDead, false}, // the cluster is too small
+		{4, 1, 0, topology.MemberDead, false},
+		{4, 2, 0, topology.MemberDead, true},
+		{6, 2, 0, topology.MemberDead, false}, // exactly a third
+		{6, 3, 0, topology.MemberDead, true},
+		{6, 3, 14 * time.Second, topology.MemberDead, true},
+		{6, 3, 16 * time.Second, topology.MemberDead, false}, // the first failure is outside the window
+		{9, 3, 0, topology.MemberDead, false},
+		{9, 4, 0, topology.MemberDead, true},
+		{6, 5, 0, topology.MemberLeft, false},
 	} {
 		t.Run(fmt.Sprintf("%d of %d %s, %s apart", tc.lost, tc.nodes, tc.state, tc.apart), func(t *testing.T) {
 			t.Parallel()
@@ -47,7 +47,7 @@ func TestMassFailure_Thresholds(t *testing.T) {
 				if i > 0 {
 					sim.advance(tc.apart)
 				}
-				sim.setGossipState(1+i, tc.state, fsm.EvidenceCrash)
+				sim.setGossipState(1+i, tc.state, topology.EvidenceCrash)
 				sim.converge()
 			}
 			if got := sim.topo.Pause != nil; got != tc.want {
@@ -66,7 +66,7 @@ func TestMassFailure_NewLeaderIgnoresOldFailures(t *testing.T) {
 	t.Parallel()
 	sim := newBalancedCluster(t, 16, 2, 7)
 	for _, i := range []int{1, 2, 3} {
-		sim.setGossipState(i, fsm.MemberDead, fsm.EvidenceCrash)
+		sim.setGossipState(i, topology.MemberDead, topology.EvidenceCrash)
 		sim.converge()
 		sim.advance(10 * time.Minute)
 		sim.converge()
@@ -78,12 +78,12 @@ func TestMassFailure_NewLeaderIgnoresOldFailures(t *testing.T) {
 	}
 	// A leader that is elected during a mass failure still detects it.
 	sim = newBalancedCluster(t, 16, 2, 7)
-	sim.setGossipState(1, fsm.MemberDead, fsm.EvidenceCrash)
-	sim.setGossipState(2, fsm.MemberDead, fsm.EvidenceCrash)
+	sim.setGossipState(1, topology.MemberDead, topology.EvidenceCrash)
+	sim.setGossipState(2, topology.MemberDead, topology.EvidenceCrash)
 	sim.converge()
 	sim.advance(2 * time.Second)
 	sim.memory = nil
-	sim.setGossipState(3, fsm.MemberDead, fsm.EvidenceCrash)
+	sim.setGossipState(3, topology.MemberDead, topology.EvidenceCrash)
 	sim.converge()
 	if sim.topo.Pause == nil {
 		t.Error("no pause after three of seven nodes failed within two seconds")
@@ -95,7 +95,7 @@ func TestMassFailure_ResumeResetsCount(t *testing.T) {
 	t.Parallel()
 	sim := newBalancedCluster(t, 16, 2, 9)
 	for _, i := range []int{1, 2, 3, 4} {
-		sim.setGossipState(i, fsm.MemberDead, fsm.EvidenceCrash)
+		sim.setGossipState(i, topology.MemberDead, topology.EvidenceCrash)
 	}
 	sim.converge()
 	sim.apply(fsm.ResumeMoves{})
@@ -103,8 +103,8 @@ func TestMassFailure_ResumeResetsCount(t *testing.T) {
 	if sim.topo.Pause != nil {
 		t.Fatalf("pause = %+v after resuming, want none", sim.topo.Pause)
 	}
-	sim.setGossipState(5, fsm.MemberDead, fsm.EvidenceCrash)
-	sim.setGossipState(6, fsm.MemberDead, fsm.EvidenceCrash)
+	sim.setGossipState(5, topology.MemberDead, topology.EvidenceCrash)
+	sim.setGossipState(6, topology.MemberDead, topology.EvidenceCrash)
 	sim.converge()
 	if sim.topo.Pause == nil {
 		t.Error("no pause after two of the remaining five nodes failed")
@@ -115,8 +115,8 @@ func TestMassFailure_ResumeResetsCount(t *testing.T) {
 func TestHeal_PrecedesDrainInPriorityOrder(t *testing.T) {
 	t.Parallel()
 	sim := newBalancedCluster(t, 64, 3, 7)
-	sim.setGossipState(1, fsm.MemberDead, fsm.EvidenceCrash)
-	sim.setGossipState(2, fsm.MemberDead, fsm.EvidenceCrash)
+	sim.setGossipState(1, topology.MemberDead, topology.EvidenceCrash)
+	sim.setGossipState(2, topology.MemberDead, topology.EvidenceCrash)
 	sim.converge()
 	sim.advance(2 * time.Minute)
 	sim.apply(fsm.SetIntent{Node: nodeID(3), Intent: topology.IntentDrain})

@@ -172,16 +172,16 @@ func (h *randomHistory) randomEvent() {
 		}
 	case 1, 2:
 		if i != 0 && n != nil && n.State == topology.NodeActive {
-			evidence := []fsm.Evidence{fsm.EvidenceCrash, fsm.EvidenceSilence}[h.rng.IntN(2)]
+			evidence := []topology.Evidence{topology.EvidenceCrash, topology.EvidenceSilence}[h.rng.IntN(2)]
 			h.leases[n.Process()] = Lease{Expired: true}
-			h.setGossipState(i, fsm.MemberDead, evidence)
+			h.setGossipState(i, topology.MemberDead, evidence)
 		}
 	case 3:
 		if i != 0 && n != nil && n.State == topology.NodeActive {
-			h.setGossipState(i, fsm.MemberLeft, fsm.EvidenceNone)
+			h.setGossipState(i, topology.MemberLeft, topology.EvidenceNone)
 		}
 	case 4, 5:
-		if h.members["u-"+nodeID(i)].State != fsm.MemberAlive || n == nil {
+		if h.members["u-"+nodeID(i)].State != topology.MemberAlive || n == nil {
 			h.join(i)
 		}
 	case 6, 7:
@@ -283,7 +283,7 @@ func (h *randomHistory) recoverFromFaults() {
 	clear(h.failing)
 	for i := range h.nodes {
 		if n := h.topo.Node(nodeID(i)); n == nil || n.State != topology.NodeActive ||
-			h.members[n.UUID].State != fsm.MemberAlive {
+			h.members[n.UUID].State != topology.MemberAlive {
 			h.join(i)
 		}
 		h.setCapacity(i, 1<<20)

@@ -170,7 +170,7 @@ func TestRelief_SurvivesTheNewNode(t *testing.T) {
 	t.Parallel()
 	s := newScaleOut(newBalancedCluster(t, 16, 3, 3), 1)
 	s.endCopiesUntil(func() bool { return s.newLoad().Primaries == 2 })
-	s.setGossipState(3, fsm.MemberDead, fsm.EvidenceCrash)
+	s.setGossipState(3, topology.MemberDead, topology.EvidenceCrash)
 	s.runUntilOnlyCopiesRemain()
 	for _, p := range s.topo.Partitions {
 		if !s.topo.Active(p.Primary) || s.topo.ActiveInSync(p) < 2 {

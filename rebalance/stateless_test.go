@@ -23,7 +23,9 @@ func (sim *simCluster) restartAs(i int, change func(*topology.Node)) {
 	n := *sim.topo.Node(nodeID(i))
 	n.Incarnation++
 	change(&n)
-	sim.members["u-"+n.ID] = fsm.Member{NodeID: n.ID, UUID: n.UUID, Incarnation: n.Incarnation, State: fsm.MemberAlive}
+	sim.members["u-"+n.ID] = topology.Member{
+		NodeID: n.ID, UUID: n.UUID, Incarnation: n.Incarnation, State: topology.MemberAlive,
+	}
 	sim.leases[n.Process()] = Lease{Renewing: true}
 	sim.apply(fsm.RegisterNode{Node: n})
 }
@@ -48,7 +50,7 @@ func TestStateless_PartitionWaitsForTheOldLease(t *testing.T) {
 	t.Parallel()
 	sim := newStatelessCluster(t, 1)
 	sim.apply(fsm.PauseMoves{Pause: topology.Pause{Reason: topology.PauseOperator}})
-	sim.setGossipState(1, fsm.MemberDead, fsm.EvidenceSilence)
+	sim.setGossipState(1, topology.MemberDead, topology.EvidenceSilence)
 	for _, lease := range []Lease{{Remaining: time.Second}, {Expired: true}} {
 		sim.leases[sim.topo.Node(nodeID(1)).Process()] = lease
 		sim.converge()

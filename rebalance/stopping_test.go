@@ -40,7 +40,7 @@ func (sim *simCluster) failTogether(reason topology.DownReason, nodes ...int) {
 		n := sim.topo.Node(nodeID(i))
 		failures.Nodes = append(failures.Nodes,
 			fsm.FailNode{Node: n.ID, UUID: n.UUID, Incarnation: n.Incarnation, Reason: reason})
-		sim.setGossipState(i, fsm.MemberDead, fsm.EvidenceSilence)
+		sim.setGossipState(i, topology.MemberDead, topology.EvidenceSilence)
 	}
 	sim.apply(failures)
 }

@@ -21,7 +21,7 @@ func TestStraggler_EndsOnlyAfterItsWork(t *testing.T) {
 			{Node: "a", Process: Incarnation{UUID: "a", Number: 2}, Registration: 5, RideThrough: rideThrough},
 		}}
 		// The exits of other incarnations prove nothing.
-		members := []fsm.Member{{UUID: "a", LastExited: rapid.SampledFrom([]uint64{0, 1, 3}).Draw(t, "exited")}}
+		members := []topology.Member{{UUID: "a", LastExited: rapid.SampledFrom([]uint64{0, 1, 3}).Draw(t, "exited")}}
 		var memory Memory
 		var stragglerClock, leaderClock, leading time.Duration
 		for range 100 {
@@ -53,7 +53,7 @@ func TestStraggler_EndsWhenItsProcessHasExited(t *testing.T) {
 	topo := &topology.Topology{Stragglers: []topology.Straggler{
 		{Node: "a", Process: Incarnation{UUID: "a", Number: 2}, Registration: 5, RideThrough: time.Minute},
 	}}
-	in := Input{Topology: topo, Members: []fsm.Member{{UUID: "a", Incarnation: 3, LastExited: 2}}}
+	in := Input{Topology: topo, Members: []topology.Member{{UUID: "a", Incarnation: 3, LastExited: 2}}}
 	want := []fsm.Command{fsm.EndStraggler{Node: "a", Registration: 5}}
 	if got := planStragglerEnds(&in, new(Output)); !slices.Equal(got, want) {
 		t.Errorf("got %v, want %v", got, want)

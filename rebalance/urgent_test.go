@@ -21,7 +21,7 @@ func newTableCluster(t *testing.T, nodes int) *simCluster {
 
 func (sim *simCluster) killTogether(nodes ...int) {
 	for _, i := range nodes {
-		sim.setGossipState(i, fsm.MemberDead, fsm.EvidenceCrash)
+		sim.setGossipState(i, topology.MemberDead, topology.EvidenceCrash)
 	}
 }
 

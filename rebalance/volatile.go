@@ -9,7 +9,7 @@ import (
 
 // shouldStartEmpty reports whether all replicas of the offline partition p were volatile and are gone, and another
 // node can take the partition.
-func shouldStartEmpty(in *Input, p *topology.Partition, members map[string]fsm.Member, out *Output) bool {
+func shouldStartEmpty(in *Input, p *topology.Partition, members map[string]topology.Member, out *Output) bool {
 	t := in.Topology
 	return fsm.HasOnlyDownVolatileReplicas(t, p) && slices.ContainsFunc(t.Nodes, (*topology.Node).Eligible) &&
 		!slices.ContainsFunc(p.Replicas, func(r topology.Replica) bool { return awaitsReturn(in, &r, members, out) })
@@ -20,7 +20,7 @@ func shouldStartEmpty(in *Input, p *topology.Partition, members map[string]fsm.M
 // A volatile process that has exited has lost its data. The planner waits only promotionDelay, so that a
 // quick restart moves nothing. Any other node may be behind a network partition, with its data. It gets HealAfter to
 // return. If its replica is in-sync, giving up discards acknowledged writes, which requires AllowUncleanPromotion.
-func awaitsReturn(in *Input, r *topology.Replica, members map[string]fsm.Member, out *Output) bool {
+func awaitsReturn(in *Input, r *topology.Replica, members map[string]topology.Member, out *Output) bool {
 	n := in.Topology.Node(r.Node)
 	delay := timeToReturn(in, n)
 	switch {
@@ -39,7 +39,7 @@ func awaitsReturn(in *Input, r *topology.Replica, members map[string]fsm.Member,
 // It prefers the volatile replica with the most data. Next is a durable
 // replica, if it is the only one and the in-sync replicas had no data. That is a canary with a store among stateless
 // nodes. A replica without data is promoted only if no disk would have to copy from it.
-func primaryAfterDataLoss(in *Input, p *topology.Partition, members map[string]fsm.Member, out *Output) string {
+func primaryAfterDataLoss(in *Input, p *topology.Partition, members map[string]topology.Member, out *Output) string {
 	t := in.Topology
 	if t.IsStateless(p) {
 		return "" // planStatelessRestarts starts it without recording a loss.
@@ -92,15 +92,15 @@ func hasMoreData(a, b *topology.Replica) bool {
 // hasExited reports whether the process of a down node has ended. Gossip may know more than the committed reason. For
 // example, a firewall that resets connections looks like a crash until the node refutes it. Crash evidence that follows
 // a silence does not count, because a network partition can also end with reset connections.
-func hasExited(n *topology.Node, member fsm.Member) bool {
+func hasExited(n *topology.Node, member topology.Member) bool {
 	isSameProcess := member.Incarnation == n.Incarnation
 	switch {
 	case n.Reason == topology.DownStopped:
 		return true
 	case n.Reason == topology.DownCrash:
-		return !isSameProcess || member.State != fsm.MemberAlive
+		return !isSameProcess || member.State != topology.MemberAlive
 	case isSameProcess:
-		return member.State == fsm.MemberLeft
+		return member.State == topology.MemberLeft
 	default:
 		return member.LastExited == n.Incarnation
 	}

@@ -33,7 +33,7 @@ func TestVolatile_LostPartitionStartsEmpty(t *testing.T) {
 			sim.apply(fsm.Place{Partition: 0, Replicas: []string{nodeID(1)}})
 			n := *sim.topo.Node(nodeID(1))
 			sim.apply(fsm.FailNode{Node: n.ID, UUID: n.UUID, Incarnation: 1, Reason: test.reason})
-			sim.setGossipState(1, fsm.MemberDead, fsm.EvidenceSilence)
+			sim.setGossipState(1, topology.MemberDead, topology.EvidenceSilence)
 			if test.replaced {
 				n.UUID = "new"
 				sim.apply(fsm.RegisterNode{Node: n})
@@ -63,14 +63,14 @@ func TestVolatile_NewerGossipOverridesTheDownReason(t *testing.T) {
 	t.Parallel()
 	for name, test := range map[string]struct {
 		reason topology.DownReason
-		member fsm.Member
+		member topology.Member
 		losses int
 	}{
-		"refuted crash":    {topology.DownCrash, fsm.Member{Incarnation: 1, State: fsm.MemberAlive}, 0},
-		"forgotten crash":  {topology.DownCrash, fsm.Member{}, 1},
-		"silent then left": {topology.DownSilence, fsm.Member{Incarnation: 1, State: fsm.MemberLeft}, 1},
-		"failed restart":   {topology.DownRestarted, fsm.Member{Incarnation: 2, LastExited: 1}, 1},
-		"possible clone":   {topology.DownRestarted, fsm.Member{Incarnation: 2, State: fsm.MemberLeft}, 0},
+		"refuted crash":    {topology.DownCrash, topology.Member{Incarnation: 1, State: topology.MemberAlive}, 0},
+		"forgotten crash":  {topology.DownCrash, topology.Member{}, 1},
+		"silent then left": {topology.DownSilence, topology.Member{Incarnation: 1, State: topology.MemberLeft}, 1},
+		"failed restart":   {topology.DownRestarted, topology.Member{Incarnation: 2, LastExited: 1}, 1},
+		"possible clone":   {topology.DownRestarted, topology.Member{Incarnation: 2, State: topology.MemberLeft}, 0},
 	} {
 		sim := newVolatileCluster(t)
 		n := sim.topo.Node(nodeID(1))
@@ -87,7 +87,7 @@ func TestVolatile_NewerGossipOverridesTheDownReason(t *testing.T) {
 func TestVolatile_LostPartitionTakesNoSpace(t *testing.T) {
 	t.Parallel()
 	sim := newVolatileCluster(t)
-	sim.setGossipState(1, fsm.MemberDead, fsm.EvidenceCrash)
+	sim.setGossipState(1, topology.MemberDead, topology.EvidenceCrash)
 	sim.convergeAfterDelays()
 	if p := sim.topo.Partitions[0]; p.Primary == "" || sim.topo.SizeOf(p) != 0 {
 		t.Errorf("got primary %q and %d bytes, want an empty partition", p.Primary, sim.topo.SizeOf(p))
@@ -100,7 +100,7 @@ func TestVolatile_EmptyReplicaWaitsForASilentOneWithOlderData(t *testing.T) {
 	sim.setStorage(topology.StorageVolatile, 0, 1)
 	silent := sim.topo.Node(nodeID(1))
 	sim.apply(fsm.FailNode{Node: silent.ID, UUID: silent.UUID, Incarnation: 1, Reason: topology.DownSilence})
-	sim.setGossipState(1, fsm.MemberDead, fsm.EvidenceSilence)
+	sim.setGossipState(1, topology.MemberDead, topology.EvidenceSilence)
 	restarted := *sim.topo.Node(nodeID(0))
 	restarted.Incarnation++
 	restarted.Hooks = topology.HookTransition

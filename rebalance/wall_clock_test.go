@@ -25,7 +25,7 @@ func TestMassFailure_IgnoresWallClockJumps(t *testing.T) {
 				if !want {
 					sim.wallOffset = -sim.now // gives all failures the same timestamp
 				}
-				sim.setGossipState(1+i, fsm.MemberDead, fsm.EvidenceCrash)
+				sim.setGossipState(1+i, topology.MemberDead, topology.EvidenceCrash)
 				sim.converge()
 			}
 			if got := sim.topo.Pause != nil; got != want {
@@ -50,9 +50,9 @@ func TestPlan_IgnoresWallClockJumps(t *testing.T) {
 				i := 1 + eventRand.IntN(5)
 				switch eventRand.IntN(6) {
 				case 0:
-					sim.setGossipState(i, fsm.MemberDead, fsm.EvidenceCrash)
+					sim.setGossipState(i, topology.MemberDead, topology.EvidenceCrash)
 				case 1:
-					sim.setGossipState(i, fsm.MemberLeft, fsm.EvidenceNone)
+					sim.setGossipState(i, topology.MemberLeft, topology.EvidenceNone)
 				case 2, 3:
 					if n := sim.topo.Node(nodeID(i)); n == nil || n.State == topology.NodeDown {
 						sim.join(i)

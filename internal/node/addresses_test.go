@@ -9,7 +9,7 @@ import (
 
 	"github.com/skshohagmiah/clusterkit"
 	"github.com/skshohagmiah/clusterkit/internal/config"
-	"github.com/skshohagmiah/clusterkit/raftstore/fsm"
+	"github.com/skshohagmiah/clusterkit/internal/topology"
 )
 
 // TestRegister_ReportsUnreachableClusterPort checks that a joining node learns that a firewall drops
@@ -47,7 +47,7 @@ func TestStop_IsNotDelayedByGossipAboutEarlierProcesses(t *testing.T) {
 					earlier.Incarnation--
 					earlier.RaftAddr = hostIP(i) + ":9000"
 					for _, n := range nodes {
-						n.Gossip().MarkVerified(fsm.MemberOf(&earlier))
+						n.Gossip().MarkVerified(topology.MemberOf(&earlier))
 					}
 				}
 

@@ -234,7 +234,7 @@ func testPeerCannotImpersonateAnotherNode(t *testing.T, c *cluster) {
 			linkAccepted(impostor), linkAccepted(victim))
 	}
 	client := a.client(t)
-	crash := fsm.CrashReport{UUID: "unknown", Incarnation: 1, Witness: impostor.UUID, Link: 1}
+	crash := topology.CrashReport{UUID: "unknown", Incarnation: 1, Witness: impostor.UUID, Link: 1}
 	if err := client.Crash(ctx, a.victim.RaftAddr, crash); err != nil {
 		t.Errorf("crash report in its own name: %v", err)
 	}
@@ -267,7 +267,7 @@ func testPeerCannotImpersonateAnotherNode(t *testing.T, c *cluster) {
 	if n := leader.Topology().Node(victim.ID); n.State != topology.NodeActive || n.RestartTTL != 0 {
 		t.Errorf("victim = %+v, want it active with no restart announced", n)
 	}
-	if !leader.Gossip().MarkVerified(fsm.Member{ // simulates forged gossip
+	if !leader.Gossip().MarkVerified(topology.Member{ // simulates forged gossip
 		NodeID: victim.ID, UUID: victim.UUID, Incarnation: victim.Incarnation + 1,
 		GossipAddr: victim.GossipAddr, RaftAddr: impostor.RaftAddr, HTTPAddr: victim.IP,
 	}) {
@@ -289,7 +289,7 @@ func testRegisterSucceedsDespiteForgedIncarnation(t *testing.T, c *cluster) {
 	_, nodes := c.formWithTLS(3, config.HTTPPlain)
 	leader := awaitLeader(t, nodes)
 	victim := nodes[slices.IndexFunc(nodes, func(node *Node) bool { return node != leader })].Record()
-	leader.Gossip().MarkVerified(fsm.Member{
+	leader.Gossip().MarkVerified(topology.Member{
 		NodeID: victim.ID, UUID: victim.UUID, Incarnation: victim.Incarnation + 1,
 		GossipAddr: victim.GossipAddr, RaftAddr: victim.RaftAddr, HTTPAddr: victim.IP,
 	})

@@ -11,7 +11,6 @@ import (
 	"github.com/skshohagmiah/clusterkit/internal/config"
 	"github.com/skshohagmiah/clusterkit/internal/testutil/simnet"
 	"github.com/skshohagmiah/clusterkit/internal/topology"
-	"github.com/skshohagmiah/clusterkit/raftstore/fsm"
 )
 
 // placeBehindProxies makes other hosts reach node i only through a gateway, at other port numbers.
@@ -58,7 +57,7 @@ func TestBindAddr_ClusterWorksBehindProxies(t *testing.T) {
 			time.Sleep(time.Millisecond)
 			for _, node := range nodes {
 				for _, peer := range node.Gossip().Members() {
-					if peer.State != fsm.MemberAlive {
+					if peer.State != topology.MemberAlive {
 						t.Fatalf("%s considers a running node dead: %+v", node.ID(), peer)
 					}
 				}

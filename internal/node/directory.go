@@ -14,7 +14,6 @@ import (
 	"github.com/skshohagmiah/clusterkit/internal/topology"
 	"github.com/skshohagmiah/clusterkit/internal/transport/peer"
 	"github.com/skshohagmiah/clusterkit/raftstore"
-	"github.com/skshohagmiah/clusterkit/raftstore/fsm"
 	"github.com/skshohagmiah/clusterkit/raftstore/lease"
 )
 
@@ -104,7 +103,7 @@ func (d *directory) hasMoved(uuid, addr string) bool {
 // was restored from an old DataDir, with an earlier incarnation, may be needed for an election.
 func (d *directory) liveAddr(uuid string) (string, bool) {
 	gossiped, ok := d.gossip.Member(uuid)
-	if !ok || gossiped.State != fsm.MemberAlive {
+	if !ok || gossiped.State != topology.MemberAlive {
 		return "", false
 	}
 	n := d.topology().NodeByUUID(uuid)
@@ -116,9 +115,9 @@ func (d *directory) liveAddr(uuid string) (string, bool) {
 }
 
 // livePeers returns the other nodes that gossip reports as alive, sorted by UUID.
-func (d *directory) livePeers() []fsm.Member {
-	return slices.DeleteFunc(d.gossip.Members(), func(m fsm.Member) bool {
-		return m.State != fsm.MemberAlive || m.UUID == d.self
+func (d *directory) livePeers() []topology.Member {
+	return slices.DeleteFunc(d.gossip.Members(), func(m topology.Member) bool {
+		return m.State != topology.MemberAlive || m.UUID == d.self
 	})
 }
 
@@ -213,7 +212,7 @@ func (d *directory) quorumWait() quorumWait {
 	var unreachable []string
 	for _, server := range voters {
 		gossiped, _ := d.gossip.Member(server.UUID)
-		if server.UUID != d.self && gossiped.State != fsm.MemberAlive {
+		if server.UUID != d.self && gossiped.State != topology.MemberAlive {
 			unreachable = append(unreachable, d.serverName(server))
 		}
 	}

@@ -6,7 +6,6 @@ import (
 	"sync"
 
 	"github.com/skshohagmiah/clusterkit/internal/topology"
-	"github.com/skshohagmiah/clusterkit/raftstore/fsm"
 )
 
 // leaderSearch chooses where a node sends its proposals while Raft has not told it the leader, as when it joins.
@@ -28,7 +27,7 @@ type leaderSearch struct {
 //
 // A registered node searches only during a change of leaders, so it presumes none. The last one that it has used may be
 // a pod that was deleted long ago. Nothing responds at that address, so the proposal would wait for its timeout.
-func (s *leaderSearch) next(livePeers []fsm.Member, isRegistered bool) string {
+func (s *leaderSearch) next(livePeers []topology.Member, isRegistered bool) string {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if isRegistered {
@@ -37,8 +36,8 @@ func (s *leaderSearch) next(livePeers []fsm.Member, isRegistered bool) string {
 	if s.leader != "" || len(livePeers) == 0 {
 		return s.leader
 	}
-	isSeed := func(m fsm.Member) bool { return slices.Contains(s.seeds, m.GossipAddr) }
-	seeds := slices.DeleteFunc(slices.Clone(livePeers), func(m fsm.Member) bool { return !isSeed(m) })
+	isSeed := func(m topology.Member) bool { return slices.Contains(s.seeds, m.GossipAddr) }
+	seeds := slices.DeleteFunc(slices.Clone(livePeers), func(m topology.Member) bool { return !isSeed(m) })
 	others := slices.DeleteFunc(slices.Clone(livePeers), isSeed)
 	turn := s.asked
 	s.asked++

@@ -13,9 +13,9 @@ import (
 // returns to the members, because its attempts are up to half a second apart.
 func TestLeaderSearch_ReturnsToTheMembers(t *testing.T) {
 	t.Parallel()
-	peers := []fsm.Member{{RaftAddr: "member", GossipAddr: "seed"}}
+	peers := []topology.Member{{RaftAddr: "member", GossipAddr: "seed"}}
 	for i := range 97 {
-		peers = append(peers, fsm.Member{RaftAddr: fmt.Sprint("joiner-", i)})
+		peers = append(peers, topology.Member{RaftAddr: fmt.Sprint("joiner-", i)})
 	}
 	s := leaderSearch{seeds: []string{"seed"}}
 	asked := make(map[string]bool)
@@ -33,8 +33,8 @@ func TestLeaderSearch_ReturnsToTheMembers(t *testing.T) {
 
 func TestLeaderSearch(t *testing.T) {
 	t.Parallel()
-	livePeers := func() []fsm.Member {
-		return []fsm.Member{
+	livePeers := func() []topology.Member {
+		return []topology.Member{
 			{RaftAddr: "joiner", GossipAddr: "g1"}, {RaftAddr: "member", GossipAddr: "g2"},
 			{RaftAddr: "other", GossipAddr: "g3"},
 		}
@@ -70,7 +70,7 @@ func TestLeaderSearch_MemberForgetsAnEarlierLeader(t *testing.T) {
 	t.Parallel()
 	var search leaderSearch
 	search.record("old-pod:9001", nil)
-	if got := search.next([]fsm.Member{{RaftAddr: "new-pod:9001"}}, true); got != "new-pod:9001" {
+	if got := search.next([]topology.Member{{RaftAddr: "new-pod:9001"}}, true); got != "new-pod:9001" {
 		t.Errorf("the proposal goes to %s, want the only live peer", got)
 	}
 }

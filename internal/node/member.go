@@ -159,7 +159,7 @@ func (m *member) Propose(ctx context.Context, entry fsm.Entry) (fsm.Result, erro
 
 // Crash implements peer.Handler. It passes a crash report on to gossip. A remote caller must be
 // the node that witnessed the crash.
-func (m *member) Crash(ctx context.Context, crash fsm.CrashReport) error {
+func (m *member) Crash(ctx context.Context, crash topology.CrashReport) error {
 	if caller, isRemote := peer.CallerOf(ctx); isRemote {
 		if err := m.peers.authenticateCaller(caller, crash.Witness); err != nil {
 			return err

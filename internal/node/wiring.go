@@ -216,7 +216,7 @@ var gossipProfiles = map[config.Profile]gossip.Profile{
 // openGossip opens the gossip port, and stores its bound address in the node's record.
 func (m *member) openGossip(target join.Target) error {
 	gossipConfig := gossip.Config{
-		Self:       fsm.MemberOf(&m.record),
+		Self:       topology.MemberOf(&m.record),
 		ClusterID:  target.ClusterID,
 		Profile:    gossipProfiles[m.config.Profile],
 		Seeds:      target.Seeds,

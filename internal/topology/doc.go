@@ -19,6 +19,7 @@
 //
 // [Replica] and [Move] are state machines. Each has a diagram, a case, and one transition function.
 // [Topology.Needs] decides whether a partition can spare a replica, and [Election] when an offline one may resume.
+// [Member] and [Lease] are not replicated. They are what gossip and the leases have observed about a [Node].
 //
 // # The public package
 //

@@ -23,6 +23,5 @@
 // A command checks its preconditions, and then names what has happened. [topology.Replica.Next] and
 // [topology.Move.Next] decide the next state, and only transition.go calls them. testdata/scripts has longer stories.
 //
-// The package also defines the encoding of log entries and snapshots, the invariants of the state ([Check]),
-// and a few types that the components of the control plane exchange, such as [Member] and [Lease].
+// The package also defines the encoding of log entries and snapshots, and the invariants of the state ([Check]).
 package fsm

@@ -519,7 +519,7 @@ func (g *granter) quorumRound(voters voterState) uint64 {
 const typicalMaxVoters = 16
 
 // State is the leader's view of one node's lease.
-type State = fsm.Lease
+type State = topology.Lease
 
 // State returns the state of a node's lease for the registration in n. If the lease has certainly
 // expired, State marks it as ended, which is final for that registration. For an unknown registration,

@@ -14,7 +14,6 @@ import (
 	"github.com/skshohagmiah/clusterkit/internal/transport/peer"
 	"github.com/skshohagmiah/clusterkit/internal/util/wakeup"
 	"github.com/skshohagmiah/clusterkit/raftstore"
-	"github.com/skshohagmiah/clusterkit/raftstore/fsm"
 )
 
 const (
@@ -103,7 +102,7 @@ func (r Recaller) dueRecalls() []recall {
 // isAlive reports whether gossip considers a node to be running.
 func (r Recaller) isAlive(uuid string) bool {
 	gossiped, _ := r.Gossip.Member(uuid)
-	return gossiped.State == fsm.MemberAlive
+	return gossiped.State == topology.MemberAlive
 }
 
 // listenForRecalls listens on the cluster port, and returns nil if the node may bootstrap the cluster with

@@ -5,6 +5,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/skshohagmiah/clusterkit/internal/topology"
 	"github.com/skshohagmiah/clusterkit/raftstore/fsm"
 )
 
@@ -51,7 +52,7 @@ type ElectionObservation struct {
 	// Voters are the voters of the Raft configuration.
 	Voters []string
 	// Members holds the gossip state of the voters and the leader.
-	Members []fsm.Member
+	Members []topology.Member
 }
 
 // electionState is an Elector's assessment of the leader. Any state can follow any other.
@@ -88,8 +89,8 @@ func (e *Elector) Next(o ElectionObservation) (action ElectionAction, recheckAft
 	if o.Leader == "" {
 		return e.nextWithoutLeader(o.Now, campaignRank(o.Voters, o.Members, e.Self))
 	}
-	crashed := slices.ContainsFunc(o.Members, func(m fsm.Member) bool {
-		return m.UUID == o.Leader && m.State == fsm.MemberDead && m.Evidence == fsm.EvidenceCrash
+	crashed := slices.ContainsFunc(o.Members, func(m topology.Member) bool {
+		return m.UUID == o.Leader && m.State == topology.MemberDead && m.Evidence == topology.EvidenceCrash
 	})
 	if o.Leader == e.Self || (!crashed && !o.LeaderSilent) {
 		e.state = stateFollowing
@@ -102,7 +103,7 @@ func (e *Elector) Next(o ElectionObservation) (action ElectionAction, recheckAft
 	}
 
 	// Exclude the leader, because gossip still reports a hung leader as alive.
-	others := slices.DeleteFunc(slices.Clone(o.Members), func(m fsm.Member) bool { return m.UUID == o.Leader })
+	others := slices.DeleteFunc(slices.Clone(o.Members), func(m topology.Member) bool { return m.UUID == o.Leader })
 	rank := campaignRank(o.Voters, others, e.Self)
 	if rank < 0 {
 		return ElectionWait, 0
@@ -156,10 +157,10 @@ func (e *Elector) nextWithoutLeader(now time.Duration, rank int) (ElectionAction
 // campaignRank returns the position of self among the live voters in UUID order. It returns -1 if
 // self is not a voter or sees no live majority. A hopeless campaign still raises the term, so a
 // partitioned node would depose the leader when the network heals.
-func campaignRank(voters []string, members []fsm.Member, self string) int {
+func campaignRank(voters []string, members []topology.Member, self string) int {
 	alive := make(map[string]bool, len(members))
 	for _, m := range members {
-		if m.State == fsm.MemberAlive {
+		if m.State == topology.MemberAlive {
 			alive[m.UUID] = true
 		}
 	}

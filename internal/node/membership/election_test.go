@@ -4,7 +4,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/skshohagmiah/clusterkit/raftstore/fsm"
+	"github.com/skshohagmiah/clusterkit/internal/topology"
 )
 
 // TestElector_Next checks that a node campaigns or sends a pre-vote only when the leader is gone, and
@@ -12,26 +12,26 @@ import (
 func TestElector_Next(t *testing.T) {
 	t.Parallel()
 	voters := []string{"a", "b", "c", "d", "e"}
-	members := func(dead map[string]fsm.Evidence) []fsm.Member {
-		var out []fsm.Member
+	members := func(dead map[string]topology.Evidence) []topology.Member {
+		var out []topology.Member
 		for _, v := range voters {
-			m := fsm.Member{UUID: v, State: fsm.MemberAlive}
-			if e := dead[v]; e != fsm.EvidenceNone {
-				m.State, m.Evidence = fsm.MemberDead, e
+			m := topology.Member{UUID: v, State: topology.MemberAlive}
+			if e := dead[v]; e != topology.EvidenceNone {
+				m.State, m.Evidence = topology.MemberDead, e
 			}
 			out = append(out, m)
 		}
 		return out
 	}
-	crash, silence := fsm.EvidenceCrash, fsm.EvidenceSilence
-	withDead := func(id string, e fsm.Evidence) []fsm.Member {
-		return members(map[string]fsm.Evidence{id: e})
+	crash, silence := topology.EvidenceCrash, topology.EvidenceSilence
+	withDead := func(id string, e topology.Evidence) []topology.Member {
+		return members(map[string]topology.Evidence{id: e})
 	}
-	isolated := members(map[string]fsm.Evidence{"a": silence, "c": silence, "d": silence, "e": silence})
+	isolated := members(map[string]topology.Evidence{"a": silence, "c": silence, "d": silence, "e": silence})
 	type observation struct {
 		after        time.Duration // since the first observation
 		leader       string
-		members      []fsm.Member
+		members      []topology.Member
 		want         ElectionAction
 		retryAfter   time.Duration
 		leaderSilent bool
@@ -123,7 +123,7 @@ func TestElector_FollowsTheLease(t *testing.T) {
 	const ms = time.Millisecond
 	o := ElectionObservation{Leader: "a", LeaderSilent: true, Lease: 20 * ms, Voters: []string{"a", "b", "c"}}
 	for _, voter := range o.Voters {
-		o.Members = append(o.Members, fsm.Member{UUID: voter, State: fsm.MemberAlive})
+		o.Members = append(o.Members, topology.Member{UUID: voter, State: topology.MemberAlive})
 	}
 	electors := map[string]*Elector{"b": {Self: "b"}, "c": {Self: "c"}}
 	for _, step := range []struct {

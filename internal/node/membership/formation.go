@@ -7,7 +7,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/skshohagmiah/clusterkit/raftstore/fsm"
+	"github.com/skshohagmiah/clusterkit/internal/topology"
 )
 
 // FormationTimeout is how long a new node waits for a candidate or a cluster that has stopped responding.
@@ -229,10 +229,10 @@ func (f *Formation) expectedMembers(peers []FreshNode) ([]FreshNode, error) {
 // A cluster without members has no primaries and no ready nodes.
 //
 // The winner registers first, because it is the only Raft voter and the choice of voters considers only members.
-func CheckFirstMember(nodeID, winnerID string, expect int, gossiped []fsm.Member) error {
+func CheckFirstMember(nodeID, winnerID string, expect int, gossiped []topology.Member) error {
 	alive := make(map[string]bool)
 	for _, member := range gossiped {
-		if member.State == fsm.MemberAlive {
+		if member.State == topology.MemberAlive {
 			alive[member.NodeID] = true
 		}
 	}

@@ -7,7 +7,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/skshohagmiah/clusterkit/raftstore/fsm"
+	"github.com/skshohagmiah/clusterkit/internal/topology"
 )
 
 const maxModelNodes = 7
@@ -282,18 +282,18 @@ func TestFormation_WaitsForVanishedCluster(t *testing.T) {
 }
 
 func TestCheckFirstMember(t *testing.T) {
-	alive := func(id string) fsm.Member { return fsm.Member{NodeID: id, State: fsm.MemberAlive} }
+	alive := func(id string) topology.Member { return topology.Member{NodeID: id, State: topology.MemberAlive} }
 	for _, tc := range []struct {
 		name, nodeID string
-		third        fsm.Member
+		third        topology.Member
 		wantAdmitted bool
 	}{
 		{"the winner", "a", alive("c"), true},
 		{"another node", "b", alive("c"), false},
 		{"a duplicate NodeID", "a", alive("b"), false},
-		{"a node that is not alive", "a", fsm.Member{NodeID: "c"}, false},
+		{"a node that is not alive", "a", topology.Member{NodeID: "c"}, false},
 	} {
-		err := CheckFirstMember(tc.nodeID, "a", 3, []fsm.Member{alive("a"), alive("b"), tc.third})
+		err := CheckFirstMember(tc.nodeID, "a", 3, []topology.Member{alive("a"), alive("b"), tc.third})
 		if (err == nil) != tc.wantAdmitted {
 			t.Errorf("%s: got %v, want admitted = %v", tc.name, err, tc.wantAdmitted)
 		}

@@ -4,7 +4,6 @@ import (
 	"slices"
 
 	"github.com/skshohagmiah/clusterkit/internal/topology"
-	"github.com/skshohagmiah/clusterkit/raftstore/fsm"
 )
 
 // Peers is what a stopping node knows about the other nodes.
@@ -21,8 +20,8 @@ type Peers struct {
 }
 
 // ObservePeers returns the Peers of the node with the ID selfID. voters lists the UUIDs of the Raft voters.
-func ObservePeers(t *topology.Topology, gossiped []fsm.Member, voters []string, selfID string) Peers {
-	members := make(map[string]fsm.Member, len(gossiped))
+func ObservePeers(t *topology.Topology, gossiped []topology.Member, voters []string, selfID string) Peers {
+	members := make(map[string]topology.Member, len(gossiped))
 	for _, m := range gossiped {
 		members[m.UUID] = m
 	}
@@ -30,13 +29,13 @@ func ObservePeers(t *topology.Topology, gossiped []fsm.Member, voters []string, 
 	goneVoters := 0
 	for _, n := range t.Nodes {
 		member := members[n.UUID]
-		hasExited := (member.State == fsm.MemberLeft || member.Evidence == fsm.EvidenceCrash) &&
+		hasExited := (member.State == topology.MemberLeft || member.Evidence == topology.EvidenceCrash) &&
 			member.Incarnation >= n.Incarnation
 		switch {
 		case n.ID == selfID:
 		case n.State == topology.NodeActive && !hasExited:
 			peers.Running = append(peers.Running, n)
-		case member.State != fsm.MemberAlive && slices.Contains(voters, n.UUID):
+		case member.State != topology.MemberAlive && slices.Contains(voters, n.UUID):
 			goneVoters++ // A voter that has restarted can vote before it is active again.
 		}
 	}

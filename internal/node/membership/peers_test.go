@@ -4,18 +4,17 @@ import (
 	"testing"
 
 	"github.com/skshohagmiah/clusterkit/internal/topology"
-	"github.com/skshohagmiah/clusterkit/raftstore/fsm"
 )
 
 // Of the voters a, b and c, node a is stopping and b has stopped. The cases differ in c. Node d runs and does not vote.
 func TestObservePeers(t *testing.T) {
-	alive, left := fsm.Member{State: fsm.MemberAlive}, fsm.Member{State: fsm.MemberLeft}
-	silent := fsm.Member{State: fsm.MemberDead, Evidence: fsm.EvidenceSilence}
-	crashed := fsm.Member{State: fsm.MemberDead, Evidence: fsm.EvidenceCrash}
+	alive, left := topology.Member{State: topology.MemberAlive}, topology.Member{State: topology.MemberLeft}
+	silent := topology.Member{State: topology.MemberDead, Evidence: topology.EvidenceSilence}
+	crashed := topology.Member{State: topology.MemberDead, Evidence: topology.EvidenceCrash}
 	for _, test := range []struct {
 		name        string
 		state       topology.NodeState
-		gossip      fsm.Member
+		gossip      topology.Member
 		incarnation uint64 // in gossip; the topology has 2
 		wantRunning int
 		wantGone    bool
@@ -36,7 +35,7 @@ func TestObservePeers(t *testing.T) {
 		}}
 		test.gossip.UUID, test.gossip.Incarnation = "u-c", test.incarnation
 
-		got := ObservePeers(topo, []fsm.Member{test.gossip}, []string{"u-a", "u-b", "u-c"}, "a")
+		got := ObservePeers(topo, []topology.Member{test.gossip}, []string{"u-a", "u-b", "u-c"}, "a")
 
 		if len(got.Running) != test.wantRunning || got.QuorumIsGone != test.wantGone {
 			t.Errorf("c %s: got %d running peers and QuorumIsGone %v, want %d and %v",

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/skshohagmiah/clusterkit/internal/status/failover"
+	"github.com/skshohagmiah/clusterkit/internal/topology"
 	"github.com/skshohagmiah/clusterkit/internal/transport/timelimit"
 	"github.com/skshohagmiah/clusterkit/internal/version"
 	"github.com/skshohagmiah/clusterkit/raftstore/fsm"
@@ -47,7 +48,7 @@ func (c *Client) Propose(ctx context.Context, addr string, e fsm.Entry) (fsm.Res
 }
 
 // Crash sends a crash report to the node at addr.
-func (c *Client) Crash(ctx context.Context, addr string, crash fsm.CrashReport) error {
+func (c *Client) Crash(ctx context.Context, addr string, crash topology.CrashReport) error {
 	return c.call(ctx, addr, methodCrash, crash, nil)
 }
 

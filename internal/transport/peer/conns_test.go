@@ -15,7 +15,6 @@ import (
 	"github.com/skshohagmiah/clusterkit/internal/testutil/bubble"
 	"github.com/skshohagmiah/clusterkit/internal/testutil/simnet"
 	"github.com/skshohagmiah/clusterkit/internal/topology"
-	"github.com/skshohagmiah/clusterkit/raftstore/fsm"
 )
 
 const calleeAddr = "10.0.0.1:1"
@@ -64,7 +63,9 @@ func (f *callFixture) WaitVersion(ctx context.Context, version uint64) error {
 	return ctx.Err()
 }
 
-func (f *callFixture) Crash(context.Context, fsm.CrashReport) error { panic("the handler has a bug") }
+func (f *callFixture) Crash(context.Context, topology.CrashReport) error {
+	panic("the handler has a bug")
+}
 
 func TestClient_ReusesALimitedNumberOfConnections(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
@@ -96,7 +97,8 @@ func TestClient_TellsWhetherACallMayHaveRun(t *testing.T) {
 			t.Errorf("after a timeout: got %v, want ErrUnknown", err)
 		}
 		<-f.canceled
-		if err := f.client.Crash(t.Context(), calleeAddr, fsm.CrashReport{}); !errors.Is(err, topology.ErrUnknown) {
+		var report topology.CrashReport
+		if err := f.client.Crash(t.Context(), calleeAddr, report); !errors.Is(err, topology.ErrUnknown) {
 			t.Errorf("after a panic: got %v, want ErrUnknown", err)
 		}
 		f.stop()

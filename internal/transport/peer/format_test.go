@@ -51,7 +51,8 @@ func TestCalls_MatchTheGoldenFiles(t *testing.T) {
 		NodeID: "node-1", UUID: "u-1", Incarnation: 7, GossipAddr: "10.0.0.1:10001",
 		Splits: true, SplitObstacle: "no Prune", MinLease: time.Second, Stopping: true,
 	})
-	golden.JSON(t, "testdata/v18-crash.json", fsm.CrashReport{UUID: "u-1", Incarnation: 7, Witness: "u-2", Link: 3})
+	golden.JSON(t, "testdata/v18-crash.json",
+		topology.CrashReport{UUID: "u-1", Incarnation: 7, Witness: "u-2", Link: 3})
 	golden.JSON(t, "testdata/v18-result.json", fsm.Result{
 		Index: 9, Outcomes: []fsm.Outcome{{}, {Kind: fsm.OutcomeInvalid, Reason: "no such node"}},
 	})

@@ -43,11 +43,11 @@ func (h *recordingHandler) Propose(_ context.Context, e fsm.Entry) (fsm.Result, 
 	h.entries = append(h.entries, e)
 	return fsm.Result{Index: 1}, nil
 }
-func (h *recordingHandler) Crash(context.Context, fsm.CrashReport) error { return nil }
-func (h *recordingHandler) WaitVersion(context.Context, uint64) error    { return nil }
-func (h *recordingHandler) TakeLoad() load.Sample                        { return load.Sample{} }
-func (h *recordingHandler) LoadSummary() (*load.Summary, error)          { return &load.Summary{}, nil }
-func (h *recordingHandler) Identity() Identity                           { return Identity{NodeID: "node-1"} }
+func (h *recordingHandler) Crash(context.Context, topology.CrashReport) error { return nil }
+func (h *recordingHandler) WaitVersion(context.Context, uint64) error         { return nil }
+func (h *recordingHandler) TakeLoad() load.Sample                             { return load.Sample{} }
+func (h *recordingHandler) LoadSummary() (*load.Summary, error)               { return &load.Summary{}, nil }
+func (h *recordingHandler) Identity() Identity                                { return Identity{NodeID: "node-1"} }
 
 // FuzzPreamble checks that the port accepts a stream exactly when its preamble has a known kind,
 // this cluster's tag and version 1. The consumer must receive the remaining bytes unchanged.

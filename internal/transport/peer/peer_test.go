@@ -30,7 +30,7 @@ func (loopback) DialContext(ctx context.Context, addr string) (net.Conn, error) 
 // fakeHandler is a Handler whose responses the test controls.
 type fakeHandler struct {
 	propose   func(fsm.Entry) (fsm.Result, error)
-	lastCrash atomic.Pointer[fsm.CrashReport]
+	lastCrash atomic.Pointer[topology.CrashReport]
 	applied   chan struct{}
 	waited    atomic.Bool // true once WaitVersion has been called
 }
@@ -38,7 +38,7 @@ type fakeHandler struct {
 func (h *fakeHandler) Propose(_ context.Context, e fsm.Entry) (fsm.Result, error) {
 	return h.propose(e)
 }
-func (h *fakeHandler) Crash(_ context.Context, c fsm.CrashReport) error {
+func (h *fakeHandler) Crash(_ context.Context, c topology.CrashReport) error {
 	h.lastCrash.Store(&c)
 	return nil
 }
@@ -176,7 +176,8 @@ func TestClient_ReturnsResultsAndErrors(t *testing.T) {
 			t.Errorf("got %v, want %q", err, tc.text)
 		}
 	}
-	if err := client.Crash(t.Context(), addr, fsm.CrashReport{UUID: "u", Incarnation: 2, Witness: "w"}); err != nil {
+	report := topology.CrashReport{UUID: "u", Incarnation: 2, Witness: "w"}
+	if err := client.Crash(t.Context(), addr, report); err != nil {
 		t.Error(err)
 	}
 	if c := h.lastCrash.Load(); c == nil || c.UUID != "u" || c.Witness != "w" {

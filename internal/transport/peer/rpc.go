@@ -83,7 +83,7 @@ type Handler interface {
 	// which reach the caller with their kind and text. ErrInvalid and ErrConflict must not be retried.
 	Propose(ctx context.Context, e fsm.Entry) (fsm.Result, error)
 	// Crash records another node's crash report.
-	Crash(ctx context.Context, c fsm.CrashReport) error
+	Crash(ctx context.Context, c topology.CrashReport) error
 	// WaitVersion blocks until this node has applied the topology version or ctx is done.
 	WaitVersion(ctx context.Context, version uint64) error
 	// WaitServing blocks until this node serves the requested partitions as their primary, or ctx is done.

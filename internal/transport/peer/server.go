@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/skshohagmiah/clusterkit/internal/status/failover"
+	"github.com/skshohagmiah/clusterkit/internal/topology"
 	"github.com/skshohagmiah/clusterkit/internal/transport/jsonstream"
 	"github.com/skshohagmiah/clusterkit/internal/transport/timelimit"
 	"github.com/skshohagmiah/clusterkit/internal/util/guard"
@@ -111,7 +112,7 @@ func (s *Server) dispatch(ctx context.Context, r callRequest) (any, error) {
 			return h.Propose(ctx, e)
 		})
 	case methodCrash:
-		return withArgument(r, func(crash fsm.CrashReport) (any, error) { return nil, h.Crash(ctx, crash) })
+		return withArgument(r, func(crash topology.CrashReport) (any, error) { return nil, h.Crash(ctx, crash) })
 	case methodWait:
 		return withArgument(r, func(version uint64) (any, error) { return nil, h.WaitVersion(ctx, version) })
 	case methodServing:

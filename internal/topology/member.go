@@ -1,10 +1,6 @@
-package fsm
+package topology
 
-import (
-	"time"
-
-	"github.com/skshohagmiah/clusterkit/internal/topology"
-)
+import "time"
 
 // Lease is the leader's view of a node's lease, which permits the node to act as a primary. The zero value means that
 // the leader has no information.
@@ -63,7 +59,7 @@ type Member struct {
 }
 
 // MemberOf returns the membership entry that describes n while it is alive.
-func MemberOf(n *topology.Node) Member {
+func MemberOf(n *Node) Member {
 	return Member{
 		NodeID: n.ID, UUID: n.UUID, Incarnation: n.Incarnation, State: MemberAlive,
 		GossipAddr: n.GossipAddr, RaftAddr: n.RaftAddr, HTTPAddr: n.IP,
