@@ -191,14 +191,23 @@ type listedPackage struct {
 	ImportPath, Dir, Export string
 	GoFiles                 []string
 	DepOnly                 bool
+	Module                  *struct{ Path string }
 }
+
+// listedFields is the flag that makes "go list" print a listedPackage.
+const listedFields = "-json=ImportPath,Dir,Export,GoFiles,DepOnly,Module"
 
 // listPackages compiles the packages that match a pattern. It returns them and their dependencies by import path.
 func listPackages(t *testing.T, pattern string) map[string]listedPackage {
 	t.Helper()
-	cmd := exec.CommandContext(t.Context(), "go", "list", "-deps", "-export",
-		"-json=ImportPath,Dir,Export,GoFiles,DepOnly", pattern)
+	cmd := exec.CommandContext(t.Context(), "go", "list", "-deps", "-export", listedFields, pattern)
 	cmd.Env = append(os.Environ(), "CGO_ENABLED=0") // shares the build cache of make test
+	return decodePackages(t, cmd)
+}
+
+// decodePackages runs a "go list" command that has the flag listedFields, and returns its packages by import path.
+func decodePackages(t *testing.T, cmd *exec.Cmd) map[string]listedPackage {
+	t.Helper()
 	cmd.Stderr = t.Output()
 	out, err := cmd.Output()
 	if err != nil {

@@ -1,0 +1,99 @@
+package repotest
+
+import (
+	"maps"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"slices"
+	"strings"
+	"testing"
+)
+
+// The core is what the README's first program links, so every user compiles and ships it. These two constants are its
+// budget. A commit that changes either must say why the code cannot live in an optional package, such as replica.
+const (
+	// coreLineBudget limits the lines of our source files in the core, with comments and blank lines.
+	coreLineBudget = 68_700
+	// coreListPath names the file that lists the other modules and our packages in the core, one on each line.
+	coreListPath = "internal/repotest/testdata/core.txt"
+)
+
+func TestCore_StaysWithinItsBudget(t *testing.T) {
+	t.Parallel()
+	core := measureProgram(t, firstProgram(t))
+	t.Logf("the core has %d of our lines, and a budget of %d", core.lines, coreLineBudget)
+	if core.lines > coreLineBudget {
+		t.Errorf("the core exceeds its budget by %d lines: move code to an optional package, "+
+			"or raise coreLineBudget and give the reason in the commit", core.lines-coreLineBudget)
+	}
+	listed := strings.Split(strings.TrimSpace(readText(t, coreListPath)), "\n")
+	for _, part := range without(core.parts, listed) {
+		t.Errorf("the core now links %q: avoid that import, or add the line to %s and give the reason in the commit",
+			part, coreListPath)
+	}
+	for _, part := range without(listed, core.parts) {
+		t.Errorf("the core no longer links %q: remove the line from %s", part, coreListPath)
+	}
+}
+
+func TestCore_MeasurementFollowsImports(t *testing.T) {
+	t.Parallel()
+	core := measureProgram(t, firstProgram(t))
+	withCache := measureProgram(t, `package main; import _ "`+modulePath+`/cache"`)
+	added := without(withCache.parts, core.parts)
+	for _, want := range []string{"package ./internal/codec", "module github.com/maypok86/otter/v2"} {
+		if !slices.Contains(added, want) {
+			t.Errorf("a cache adds %q, want also %q", added, want)
+		}
+	}
+	if withCache.lines <= core.lines {
+		t.Errorf("a program has %d lines with a cache and %d without, want more with it", withCache.lines, core.lines)
+	}
+}
+
+// footprint is what a program links besides the standard library.
+type footprint struct {
+	parts []string // sorted, such as "module go.etcd.io/bbolt" and "package ./gossip"
+	lines int      // of our packages
+}
+
+// firstProgram returns the source of the first Go block in README.md.
+func firstProgram(t *testing.T) string {
+	t.Helper()
+	block := goBlock.FindStringSubmatch(readText(t, "README.md"))
+	if block == nil {
+		t.Fatal("README.md has no Go block")
+	}
+	return block[1]
+}
+
+// measureProgram returns the footprint of a main package. It assumes linux/amd64, so that all machines agree.
+func measureProgram(t *testing.T, source string) footprint {
+	t.Helper()
+	program := filepath.Join(t.TempDir(), "main.go")
+	if err := os.WriteFile(program, []byte(source), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	list := exec.CommandContext(t.Context(), "go", "list", "-deps", listedFields, program)
+	list.Env = append(os.Environ(), "GOOS=linux", "GOARCH=amd64", "CGO_ENABLED=0")
+	parts, lines := make(map[string]bool), 0
+	for path, pkg := range decodePackages(t, list) {
+		switch {
+		case pkg.Module == nil || !pkg.DepOnly: // the standard library, or the program itself
+		case pkg.Module.Path != modulePath:
+			parts["module "+pkg.Module.Path] = true
+		default:
+			parts["package ."+strings.TrimPrefix(path, modulePath)] = true
+			for _, name := range pkg.GoFiles {
+				lines += strings.Count(readText(t, filepath.Join(pkg.Dir, name)), "\n")
+			}
+		}
+	}
+	return footprint{parts: slices.Sorted(maps.Keys(parts)), lines: lines}
+}
+
+// without returns the elements of list that are not in excluded.
+func without(list, excluded []string) []string {
+	return slices.DeleteFunc(slices.Clone(list), func(s string) bool { return slices.Contains(excluded, s) })
+}
