@@ -1,5 +1,4 @@
-// Package gossip is ClusterKit's failure detector. It is not part of the public API and may change in
-// any release.
+// Package gossip is ClusterKit's failure detector. It is not public API, and may change in any release.
 //
 // An application configures it with [Failover] and the GossipKeys of [Security], and learns of a failed node
 // through [ClusterKit.OnEvent].
@@ -20,6 +19,8 @@
 //	                           └────────┘
 //
 // The package only observes. It never commits a Raft entry, starts an election or removes a node.
+// It has no subpackages: read table.go for the member table, links.go for the crash links, and gossip.go for
+// memberlist. Leases need a quorum, so they are in raftstore/lease. rebalance/evidence.go acts on both.
 //
 // # Crash links
 //

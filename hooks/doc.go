@@ -1,5 +1,4 @@
-// Package hooks calls the application when the cluster changes. It is not a public API and may
-// change in any release.
+// Package hooks calls the application when the cluster changes. It is not public API, and may change in any release.
 //
 // The package implements [ClusterKit.OnPartitionChange], [ClusterKit.OnTransition], and [ClusterKit.OnEvent].
 //
@@ -20,6 +19,17 @@
 //
 // Each kind of hook documents when it is called, on which goroutine, whether it may block, and what
 // may be skipped. See [TransitionFunc], [ChangeFunc] and [Lifecycle.OnEvent].
+//
+// # Subpackages
+//
+// A hook tells the application's store about its role. The subpackages keep the application's work within that role.
+// None of them is public API. Suppose that this node becomes the primary of partition-3, and later hands it over:
+//
+//  1. [ownership] admits a write, a read, a request or a job only while the node is the primary and has a lease.
+//     That work also waits until the hook has promoted the store (ownership/promotion.go).
+//  2. [inflight] tracks the work that runs, and [failures] decides when work that keeps failing is a problem.
+//  3. For the handover, [quiesce] finds a moment at which no job or request of the partition runs.
+//  4. The hook gets the role revoked. [revocation] refuses a call from it that would wait for this same handover.
 //
 // # Assignments
 //
@@ -76,4 +86,9 @@
 // [ClusterKit.OnPartitionChange]: https://pkg.go.dev/github.com/skshohagmiah/clusterkit#ClusterKit.OnPartitionChange
 // [ClusterKit.OnTransition]: https://pkg.go.dev/github.com/skshohagmiah/clusterkit#ClusterKit.OnTransition
 // [ClusterKit.OnEvent]: https://pkg.go.dev/github.com/skshohagmiah/clusterkit#ClusterKit.OnEvent
+// [failures]: https://pkg.go.dev/github.com/skshohagmiah/clusterkit/hooks/failures
+// [inflight]: https://pkg.go.dev/github.com/skshohagmiah/clusterkit/hooks/inflight
+// [ownership]: https://pkg.go.dev/github.com/skshohagmiah/clusterkit/hooks/ownership
+// [quiesce]: https://pkg.go.dev/github.com/skshohagmiah/clusterkit/hooks/quiesce
+// [revocation]: https://pkg.go.dev/github.com/skshohagmiah/clusterkit/hooks/revocation
 package hooks

@@ -1,6 +1,6 @@
-// Package http serves the HTTP API of a node: the topology, health checks, an event stream, metrics,
-// operator commands and a dashboard. The endpoints are public API. The Go API is internal to
-// ClusterKit and may change in any release, except for NewServer and Listener. Import it as ckhttp.
+// Package http serves the HTTP API of a node: the topology, health checks, an event stream, metrics, operator
+// commands and a dashboard. The endpoints are public API. The Go names are not public API, and may change in any
+// release, except for NewServer and Listener. Import it as ckhttp.
 //
 // Suppose that an operator sends POST /nodes/node-3/drain to a follower. The handler checks the token,
 // and passes the command to its [Node], which has the leader commit it. The response follows when this
@@ -25,6 +25,15 @@
 // events. A slow event stream skips ahead to the latest topology, and the history from which streams
 // resume is bounded.
 //
+// # Subpackages
+//
+// A client that reads GET /cluster decodes it with [api], the only subpackage that is public API. [httpjson] has the
+// responses that only the CLI decodes, and the directory ui has the dashboard. A request for one of the application's
+// own routes goes to [route], which serves it on the primary of its key.
+//
 // [ClusterKit.Handler]: https://pkg.go.dev/github.com/skshohagmiah/clusterkit#ClusterKit.Handler
 // [ClusterKit.Mount]: https://pkg.go.dev/github.com/skshohagmiah/clusterkit#ClusterKit.Mount
+// [api]: https://pkg.go.dev/github.com/skshohagmiah/clusterkit/http/api
+// [httpjson]: https://pkg.go.dev/github.com/skshohagmiah/clusterkit/http/httpjson
+// [route]: https://pkg.go.dev/github.com/skshohagmiah/clusterkit/http/route
 package http

@@ -1,5 +1,4 @@
-// Package raftstore replicates the cluster topology with Raft. It is internal to ClusterKit, and may change
-// in any release.
+// Package raftstore replicates the cluster topology with Raft. It is not public API, and may change in any release.
 //
 // An application reads the replicated topology with [ClusterKit.Snapshot] and [ClusterKit.Watch]. Calls such as
 // [CustomData.Set] and the operations of [Admin] commit entries to its log.
@@ -11,9 +10,20 @@
 // because the leader tells them immediately. Only the voters are Raft servers. The other nodes get each entry once it
 // is committed, and sync it in the background (feed.go and sync.go).
 //
-// The package runs hashicorp/raft. It contains the state machine that applies log entries, cluster bootstrap,
-// elections and voter selection. It never runs user code and never assigns partitions. Package [disk] stores the
-// identity, the log and the snapshots, and package [transport] carries the requests. Neither imports the other.
+// The package itself runs hashicorp/raft, with cluster bootstrap, elections and voter selection. It never runs user
+// code and never assigns partitions.
+//
+// # Subpackages
+//
+// None of them is public API. A command such as "drain node-2" passes through them in this order:
+//
+//  1. [fsm] defines the command and its encoding. Start there to add one.
+//  2. [admission] decides whether the leader commits it, from facts that are not in the log, such as who sent it.
+//  3. [transport] carries the entry to the followers, and [disk] stores it, next to the identity and the snapshots.
+//  4. [fsm] applies it on every node, and returns the next topology.
+//
+// A node that is cut off never receives the entry that replaces it. It therefore acts as a primary only while the
+// leader renews its [lease], and the leader replaces a silent node only after that lease has ended.
 //
 // # Lifecycle
 //
@@ -55,4 +65,9 @@
 // [ClusterKit.Watch]: https://pkg.go.dev/github.com/skshohagmiah/clusterkit#ClusterKit.Watch
 // [CustomData.Set]: https://pkg.go.dev/github.com/skshohagmiah/clusterkit#CustomData.Set
 // [Admin]: https://pkg.go.dev/github.com/skshohagmiah/clusterkit#Admin
+// [admission]: https://pkg.go.dev/github.com/skshohagmiah/clusterkit/raftstore/admission
+// [fsm]: https://pkg.go.dev/github.com/skshohagmiah/clusterkit/raftstore/fsm
+// [disk]: https://pkg.go.dev/github.com/skshohagmiah/clusterkit/raftstore/internal/disk
+// [transport]: https://pkg.go.dev/github.com/skshohagmiah/clusterkit/raftstore/internal/transport
+// [lease]: https://pkg.go.dev/github.com/skshohagmiah/clusterkit/raftstore/lease
 package raftstore

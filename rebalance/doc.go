@@ -1,5 +1,5 @@
-// Package rebalance decides which topology changes the Raft leader commits: failover, placement,
-// healing, draining and balancing. It is internal to ClusterKit and may change in any release.
+// Package rebalance decides which topology changes the Raft leader commits: failover, placement, healing, draining
+// and balancing. It is not public API, and may change in any release.
 //
 // An application previews the moves with [Admin.Plan], and causes them with calls such as [Admin.Drain],
 // [Admin.SetWeight] and [Admin.MovePartition]. [Admin.PauseRebalancing] suspends the balancing.
@@ -21,6 +21,12 @@
 //
 // [Loop] calls Plan on the Raft leader and commits the result. It is a level-triggered reconciliation
 // loop: a lost event delays work until the next poll, and a new leader needs only the topology.
+//
+// # Subpackages
+//
+// Plan decides when to move. Three subpackages, which are not public API either, tell it where. When a fourth node
+// joins three that hold 48 replicas, [placement] chooses the 12 that it gets, with the fewest copies. [primaries] then
+// chooses which replica of each partition leads, so that the nodes do equal work, and [load] measures that work.
 //
 // # Priorities
 //
@@ -67,4 +73,7 @@
 // [Admin.SetWeight]: https://pkg.go.dev/github.com/skshohagmiah/clusterkit#Admin.SetWeight
 // [Admin.MovePartition]: https://pkg.go.dev/github.com/skshohagmiah/clusterkit#Admin.MovePartition
 // [Admin.PauseRebalancing]: https://pkg.go.dev/github.com/skshohagmiah/clusterkit#Admin.PauseRebalancing
+// [load]: https://pkg.go.dev/github.com/skshohagmiah/clusterkit/rebalance/load
+// [placement]: https://pkg.go.dev/github.com/skshohagmiah/clusterkit/rebalance/placement
+// [primaries]: https://pkg.go.dev/github.com/skshohagmiah/clusterkit/rebalance/primaries
 package rebalance

@@ -13,5 +13,8 @@
 // All functions are pure and safe for concurrent use.
 //
 // The cluster's topology, not this package, records which nodes hold a partition. The rebalancer
-// assigns them with help from the consistent hash ring in the subpackage hashring.
+// assigns them with help from the consistent hash ring in the subpackage [hashring], which
+// names the node that each partition prefers. Package ring is public API, and hashring is not.
+//
+// [hashring]: https://pkg.go.dev/github.com/skshohagmiah/clusterkit/ring/hashring
 package ring

@@ -1,4 +1,5 @@
 // Package failures decides when the failures of a job or of forwarded requests are a problem, and when it has ended.
+// The package is not public API.
 //
 // One failure is no problem: a job restarts, and a client retries. Suppose that a job fails five times in the half
 // second of a failover, and then works again. No operator needs to know. But if its database is down and it still fails

@@ -1,4 +1,4 @@
-// Package inflight tracks the work that a node has to wait for.
+// Package inflight tracks the work that a node has to wait for. The package is not public API.
 //
 // [Writes] has the writes that the node is executing as the primary of its partitions. Suppose that 2 writes of
 // partition-3 are running when a planned move revokes the primary role. The node admits no new ones, and waits for

@@ -1,5 +1,5 @@
-// Package ownership is the data path of a node. It answers which node owns a key, and it fences
-// reads and writes so that they succeed only while this node is the partition's primary.
+// Package ownership is the data path of a node. It answers which node owns a key, and it fences reads and writes so
+// that they succeed only while this node is the partition's primary. The package is not public API.
 //
 // Suppose that node-1 is the primary of partition-3 in epoch 7, and that the application writes a key
 // of it. [Manager.Write] checks that node-1 owns the partition, and runs the write with a [Token] of

@@ -1,5 +1,5 @@
 // Package quiesce decides how the owner of a partition reaches a moment at which none of its jobs and requests runs.
-// A planned move needs that moment, because two nodes must not work on one key.
+// A planned move needs that moment, because two nodes must not work on one key. The package is not public API.
 //
 // The simple way is to hold back new requests, and to wait for those in flight. That fails in two cases. One report
 // of 15 s would delay all other requests by 15 s. And a handler that calls another route would wait for a request that

@@ -1,4 +1,4 @@
-// Package revocation keeps a hook for RoleRevoked from waiting for itself.
+// Package revocation keeps a hook for RoleRevoked from waiting for itself. The package is not public API.
 //
 // Suppose that the hook of partition-3 writes to a table in partition-3. The write waits for the next primary, which
 // waits for the hook, and so do all other writes of the partition. The same happens in a drain, if the hooks of

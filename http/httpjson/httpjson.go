@@ -1,5 +1,5 @@
-// Package httpjson defines the responses and events that package http encodes and the clusterkit command decodes.
-// The documents that applications decode are in package http/api.
+// Package httpjson defines the responses and events that package http encodes and the clusterkit command decodes. The
+// documents that applications decode are in package http/api. The package is not public API.
 package httpjson
 
 import (

@@ -1,4 +1,4 @@
-// Package route serves HTTP requests on the primary of their key.
+// Package route serves HTTP requests on the primary of their key. The package is not public API.
 //
 // Suppose that a load balancer sends a request for the room "lobby" to node-1, and that node-2 is the primary of that
 // key. Node-1 is the entry node. It finds the key, and forwards the request over the cluster port. An envelope in a

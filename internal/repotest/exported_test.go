@@ -4,6 +4,7 @@ import (
 	"go/token"
 	"go/types"
 	"regexp"
+	"slices"
 	"strings"
 	"testing"
 )
@@ -14,7 +15,11 @@ var publicPackages = []string{
 	"/replica", "/replica/lock", "/replica/statemachine", "/replica/statemachine/machinetest",
 }
 
-// A program cannot name an internal type, unless a public package has an alias for it. The mistake is easy to miss,
+func isPublic(importPath string) bool {
+	return slices.Contains(publicPackages, strings.TrimPrefix(importPath, modulePath))
+}
+
+// A program must not need a type of any other package, unless a public one has an alias for it. That is easy to miss,
 // because the internal topology.Node looks like the public one in the source.
 func TestAPI_NeedsNoInternalType(t *testing.T) {
 	t.Parallel()
@@ -39,10 +44,11 @@ func TestAPI_NeedsNoInternalType(t *testing.T) {
 			}
 		}
 	}
-	internalType := regexp.MustCompile(modulePath + `[\w/]*/internal/[\w/]+\.\w+`)
+	ourType := regexp.MustCompile(`(` + modulePath + `[\w/]*)\.\w+`)
 	for _, object := range objects {
-		for _, name := range internalType.FindAllString(types.Unalias(object.Type()).String(), -1) {
-			if object.Exported() && !hasAlias[name] {
+		for _, match := range ourType.FindAllStringSubmatch(types.Unalias(object.Type()).String(), -1) {
+			name, importPath := match[0], match[1]
+			if object.Exported() && !isPublic(importPath) && !hasAlias[name] {
 				t.Errorf("%s needs the internal type %s; use a public one", object, name)
 			}
 		}

@@ -1,4 +1,4 @@
-// Package admission decides which proposed commands the Raft leader may commit.
+// Package admission decides which proposed commands the Raft leader may commit. The package is not public API.
 //
 // Suppose that node-2 proposes the acknowledgement "node-3 has copied partition-7". The topology does
 // have such a copy in flight, so the state machine would accept it, and an empty replica would count as

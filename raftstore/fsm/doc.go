@@ -1,4 +1,5 @@
-// Package fsm is the state machine that Raft replicates. Its state is a [topology.Topology].
+// Package fsm is the state machine that Raft replicates. Its state is a [topology.Topology]. The package is not
+// public API.
 //
 // An [Entry] in the Raft log carries one or more commands. [Apply] takes a topology and a committed entry, and returns
 // the next topology with one [Outcome] per command. Apply is a pure function, so all nodes that apply the same entries

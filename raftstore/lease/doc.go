@@ -1,6 +1,6 @@
-// Package lease grants each node a time-bounded right to act as a primary. A node without a valid lease
-// must not act as one. A node that is partitioned, paused or suspended loses its lease by its own
-// clock, before another node takes over its partitions.
+// Package lease grants each node a time-bounded right to act as a primary. A node without a valid lease must not act
+// as one. A node that is partitioned, paused or suspended loses its lease by its own clock, before another node takes
+// over its partitions. The package is not public API.
 //
 // Suppose that leases last 400 ms, and that a message takes 1 ms:
 //

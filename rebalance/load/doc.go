@@ -1,4 +1,4 @@
-// Package load measures how much work each partition causes for its primary.
+// Package load measures how much work each partition causes for its primary. The package is not public API.
 //
 // Suppose that node-1 serves 3,000 requests of partition-5 in ten seconds. Its [Meter] counts them. The Raft leader
 // takes a [Sample] from every meter each [SampleInterval], which resets the meter. It adds the 300 requests a second to

@@ -1,5 +1,4 @@
-// Package hashring computes which node a partition prefers. It is internal to ClusterKit and may
-// change in any release.
+// Package hashring computes which node a partition prefers. The package is not public API.
 //
 // Suppose that partition-3 needs another replica, and that node-2 and node-4 are equally good choices.
 // A choice by list order would always favor the same node, and a random one would differ between
