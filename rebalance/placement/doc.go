@@ -1,6 +1,5 @@
 // Package placement assigns replicas to nodes while moving as little data as possible. Package primaries then chooses
-// the primaries among them. Both are internal to ClusterKit and may change in any release. The package is not public
-// API.
+// the primaries among them. They are not public API.
 //
 // Suppose that three nodes each hold all of 16 partitions, and that a fourth joins. The fair share of
 // each node is now 12 of the 48 replicas. The solver takes 4 replicas from each old node, all of

@@ -1,5 +1,5 @@
 // Package tablebackup defines the form of tables in a backup. Nodes export and import it, and the CLI reads it
-// without a cluster. The package performs no I/O. The package is not public API.
+// without a cluster. The package performs no I/O, and is not public API.
 //
 // An export is a sequence of chunks. The first and the last chunk have the catalog. The keys of each partition come
 // from one snapshot, in consecutive parts.
