@@ -13,6 +13,7 @@ import (
 	"github.com/skshohagmiah/clusterkit/internal/outcome"
 	"github.com/skshohagmiah/clusterkit/internal/tablehost"
 	"github.com/skshohagmiah/clusterkit/internal/transport/pool"
+	"github.com/skshohagmiah/clusterkit/internal/transport/rpc"
 	"github.com/skshohagmiah/clusterkit/internal/transport/streams"
 	"github.com/skshohagmiah/clusterkit/internal/util/tasks"
 	"github.com/skshohagmiah/clusterkit/internal/util/wakeup"
@@ -221,7 +222,7 @@ func (s *service) ask(ctx context.Context, nodeID string, lane int, req request)
 
 // call sends a request to another node. It fails when that node is gone.
 func (s *service) call(ctx context.Context, nodeID string, lane int, req request) (response, error) {
-	shared, err := s.host.Peers().Share(nodeID, pool.Key{Protocol: s.protocol})
+	shared, err := pool.Share(s.host.Peers(), nodeID, pool.Key{Protocol: s.protocol}, rpc.NewClient)
 	if err != nil {
 		return nil, err
 	}

@@ -92,8 +92,8 @@ var layers = []layer{
 			"internal/status/events  internal/status/failover  internal/status/history",
 	}},
 	{name: "support", dir: "internal", rows: []string{
-		"codec  transport/pool",
-		"transport/rpc  transport/streams  transport/tunnel  transport/jsonstream",
+		"codec  transport/pool  transport/rpc", // A program without tables and caches does not link rpc.
+		"transport/streams  transport/tunnel  transport/jsonstream",
 		"auth/...",
 		"transport/connlimit  transport/dial  transport/rawconn  transport/timelimit",
 		"transport/netutil  transport/keyed",

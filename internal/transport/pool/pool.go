@@ -59,7 +59,7 @@ type peer struct {
 	// session is the lifetime of the connections. It has ended unless the peer is responsive or leaving.
 	session    context.Context
 	endSession context.CancelFunc
-	shared     map[Key]*Shared
+	shared     map[Key]any // each is a *Shared
 	// users counts the connections and the dials.
 	users int
 	// quietTicks is the time since the last heartbeat, and unusedTicks is the time since the last user.
@@ -174,7 +174,7 @@ func (p *Pool) responsivePeer(nodeID string) (*peer, error) {
 
 func (p *Pool) beginSession(target *peer) {
 	target.session, target.endSession = context.WithCancel(p.config.Tasks.Context())
-	target.shared = make(map[Key]*Shared)
+	target.shared = make(map[Key]any)
 }
 
 // advance applies the rule to a peer. The caller holds p.mu.

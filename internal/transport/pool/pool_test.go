@@ -222,7 +222,7 @@ func TestPool_SharesAConnectionForEachKey(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		p := newPair(t)
 		client := func(key Key) *rpc.Client {
-			shared, err := p.Share(far, key)
+			shared, err := Share(p.Pool, far, key, rpc.NewClient)
 			if err != nil {
 				t.Fatal(err)
 			}

@@ -2,9 +2,9 @@ package pool
 
 import (
 	"context"
+	"net"
 	"time"
 
-	"github.com/skshohagmiah/clusterkit/internal/transport/rpc"
 	"github.com/skshohagmiah/clusterkit/internal/util/wakeup"
 )
 
@@ -20,47 +20,55 @@ type Key struct {
 	ForClients bool
 }
 
+// Client makes calls over a shared connection. Tables and caches use an rpc.Client. The pool does not name that type,
+// so a program without them does not link it.
+type Client interface {
+	// Run serves the connection until it fails or ctx is done.
+	Run(ctx context.Context) error
+}
+
 // Shared is a connection that carries the calls of many goroutines, or the attempt to make one.
-type Shared struct {
+type Shared[C Client] struct {
 	// NodeID is the node at the other end.
 	NodeID string
 	// Started is when the dial began.
 	Started time.Time
 	// dialed is closed when the dial has ended. Then either client or err is set.
 	dialed chan struct{}
-	client *rpc.Client
+	client C
 	err    error
 }
 
 // Dialed returns a channel that is closed when the dial has ended.
-func (s *Shared) Dialed() <-chan struct{} { return s.dialed }
+func (s *Shared[C]) Dialed() <-chan struct{} { return s.dialed }
 
 // Client returns the result of the dial. Both results are nil until it has ended.
-func (s *Shared) Client() (*rpc.Client, error) {
+func (s *Shared[C]) Client() (client C, err error) {
 	select {
 	case <-s.dialed:
 		return s.client, s.err
 	default:
-		return nil, nil
+		return client, nil
 	}
 }
 
 // Share returns the shared connection to a node, and starts its dial if there is none. It does not block, so each
 // caller decides how long it waits for the dial. The errors are those of Dial.
-func (p *Pool) Share(nodeID string, key Key) (*Shared, error) {
+// All callers with the same protocol must use the same type of client.
+func Share[C Client](p *Pool, nodeID string, key Key, newClient func(net.Conn) C) (*Shared[C], error) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if target := p.current[nodeID]; target != nil && target.shared[key] != nil {
-		return target.shared[key], nil
+		return target.shared[key].(*Shared[C]), nil
 	}
 	target, err := p.responsivePeer(nodeID)
 	if err != nil {
 		return nil, err
 	}
-	s := &Shared{NodeID: nodeID, Started: time.Now(), dialed: make(chan struct{})}
+	s := &Shared[C]{NodeID: nodeID, Started: time.Now(), dialed: make(chan struct{})}
 	session, connections := target.session, target.shared
 	started := p.config.Tasks.Go(func() {
-		p.runShared(session, target, s, key.Protocol)
+		s.run(session, p, target, key.Protocol, newClient)
 		p.mu.Lock()
 		defer p.mu.Unlock()
 		delete(connections, key)
@@ -73,20 +81,20 @@ func (p *Pool) Share(nodeID string, key Key) (*Shared, error) {
 }
 
 // AllShared returns the shared connections with a protocol to the active nodes, in no particular order.
-func (p *Pool) AllShared(protocol string) (all []*Shared) {
+func AllShared[C Client](p *Pool, protocol string) (all []*Shared[C]) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	for _, target := range p.current {
 		for key, s := range target.shared {
 			if key.Protocol == protocol {
-				all = append(all, s)
+				all = append(all, s.(*Shared[C]))
 			}
 		}
 	}
 	return all
 }
 
-func (p *Pool) runShared(session context.Context, target *peer, s *Shared, protocol string) {
+func (s *Shared[C]) run(session context.Context, p *Pool, target *peer, protocol string, newClient func(net.Conn) C) {
 	dialCtx, cancel := context.WithTimeout(session, dialTimeout)
 	conn, err := p.dial(dialCtx, session, target, protocol)
 	cancel()
@@ -96,7 +104,7 @@ func (p *Pool) runShared(session context.Context, target *peer, s *Shared, proto
 		wakeup.Sleep(session, RedialDelay)
 		return
 	}
-	s.client = rpc.NewClient(conn)
+	s.client = newClient(conn)
 	close(s.dialed)
 	_ = s.client.Run(session) // The calls in flight return the error.
 }

@@ -83,7 +83,7 @@ var errRoutesChanged = errors.New("the routes changed during the dial")
 // connect returns the client for a node. It waits for a dial until the routes change.
 func (p *poolTransport) connect(ctx context.Context, node string) (*rpc.Client, error) {
 	key := pool.Key{Protocol: access.TableProtocol, ForClients: p.separateClients && policy.IsForClient(ctx)}
-	shared, err := p.pool.Share(node, key)
+	shared, err := pool.Share(p.pool, node, key, rpc.NewClient)
 	if err != nil {
 		return nil, err
 	}
@@ -134,7 +134,7 @@ func (p *poolTransport) Review(routes Routes) (waiting bool) {
 	p.mu.Unlock()
 	p.pool.Review()
 
-	for _, shared := range p.pool.AllShared(access.TableProtocol) {
+	for _, shared := range pool.AllShared[*rpc.Client](p.pool, access.TableProtocol) {
 		node := shared.NodeID
 		client, _ := shared.Client()
 		if client == nil {
