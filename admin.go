@@ -4,8 +4,6 @@ import (
 	"context"
 	"time"
 
-	"github.com/skshohagmiah/clusterkit/http/api"
-	"github.com/skshohagmiah/clusterkit/http/httpjson"
 	"github.com/skshohagmiah/clusterkit/internal/node"
 	raftstate "github.com/skshohagmiah/clusterkit/internal/topology"
 	"github.com/skshohagmiah/clusterkit/raftstore/fsm"
@@ -14,7 +12,7 @@ import (
 
 // Admin performs administrative operations on a cluster. Its methods may be called concurrently and
 // on any node. An operation returns when the change is committed and this node has applied it.
-// Requesting a state that already holds is not an error.
+// Requesting a state that already holds is not an error. Package replica has the Admin of tables.
 //
 // Errors:
 //   - ErrInvalid, ErrNotFound or ErrConflict: the cluster rejected the operation.
@@ -120,7 +118,7 @@ func (a Admin) ResetReplica(ctx context.Context, partitionID, nodeID string) err
 // If every in-sync replica of a listed partition is damaged, nodeID must be its primary. That node
 // then deletes the keys that no running replica can repair, and the other replicas copy from it.
 // A state machine returns to its last saved state. It starts empty if that is missing or has no usable manifest.
-// If a machine has only stopped, the error is ErrConflict; see SkipCommand.
+// If a machine has only stopped, the error is ErrConflict; see replica.Admin.SkipCommand.
 func (a Admin) PromoteReplica(ctx context.Context, nodeID string, partitionIDs ...string) error {
 	return a.operator.PromoteReplica(ctx, nodeID, partitionIDs...)
 }
@@ -235,86 +233,4 @@ func (a Admin) Plan(change Scenario) (Preview, error) {
 // Use ClusterKit.PrepareRestart to check and reserve atomically.
 func (a Admin) SafeToStop(nodeID string) StopCheck {
 	return StopCheck(a.operator.SafeToStop(nodeID))
-}
-
-// Tables returns all tables and state machines in the catalog, sorted by name, including those that
-// no node declares. The caller owns the result.
-//
-// The sizes and the rates are recent estimates. They omit the share of a node that does not respond
-// within 2 s.
-func (a Admin) Tables(ctx context.Context) ([]api.TableStats, error) {
-	return a.operator.ListTables(ctx)
-}
-
-// DescribeTable returns a table's record and size, and how the declarations of the running nodes
-// differ from the record. It waits up to 2 s for the other nodes. The caller owns the result.
-// For a state machine, it also describes each replica. The error is ErrNotFound if the catalog has
-// no such name.
-func (a Admin) DescribeTable(ctx context.Context, name string) (api.TableDescription, error) {
-	return a.operator.DescribeTable(ctx, name)
-}
-
-// TableChange is the argument of [Admin.AlterTable]. A nil field leaves its option unchanged.
-// replica.Options documents the options.
-type TableChange struct {
-	// TTL is the default TTL of later writes, or 0 for none. Existing keys keep their deadlines.
-	TTL *time.Duration
-	// PrimaryOnly selects whether a write waits only for the primary.
-	PrimaryOnly *bool
-	// WallClockTTL selects whether the TTLs of later writes are wall-clock deadlines.
-	WallClockTTL *bool
-	// ResetFormat forgets the recorded type, so that the next node that starts records its own.
-	// The codec stays. Nothing checks that the new type can read the stored values.
-	ResetFormat bool
-	// Version raises the version of a state machine, as statemachine.Set.Upgrade does.
-	Version *int
-}
-
-// AlterTable changes the recorded options of a table, which override those that programs declare.
-// It returns when every active node has applied the change. A write that starts after that gets the
-// new options, through any node or client.
-//
-// The error is ErrNotFound if the catalog has no such table. It is ErrUnknown if an active node has
-// not confirmed the change when ctx is done, or after 10 s if ctx has no deadline.
-func (a Admin) AlterTable(ctx context.Context, name string, change TableChange) error {
-	return a.operator.AlterTable(ctx, fsm.AlterTable{
-		Name: name, TTL: change.TTL, PrimaryOnly: change.PrimaryOnly, WallClockTTL: change.WallClockTTL,
-		ResetFormat: change.ResetFormat, Version: change.Version,
-	})
-}
-
-// DropTable deletes a table and all its keys. Only a backup can undo that. Like AlterTable, it returns
-// when every active node has applied the change. Calls and watches of the table then fail with
-// replica.ErrTableDropped. The replicas free the disk space in the background. For a state
-// machine, they delete its log and its directories.
-//
-// The error is ErrConflict if a node declares the table, even a node that is down. It is ErrNotFound
-// if the catalog has no such table, as when an earlier attempt with an unknown outcome has dropped it.
-func (a Admin) DropTable(ctx context.Context, name string) error {
-	return a.operator.DropTable(ctx, fsm.DropTable{Name: name})
-}
-
-// SkipCommand makes all replicas of a partition skip the command at which a state machine has stopped. They continue
-// with the next one. Health names the index. Prefer a build that can apply the command, which loses nothing.
-//
-// The error is ErrConflict if the machine has not stopped at that command, or if a running replica has applied it.
-// A replica that returns with the command applied sets its state aside, and copies that of another.
-//
-// The error is also ErrConflict if a caller may have been told that the command succeeded, unless acceptLoss is set.
-func (a Admin) SkipCommand(ctx context.Context, machine, partitionID string, index uint64, acceptLoss bool) error {
-	return a.operator.OperateMachine(ctx, httpjson.MachineOperation{
-		Action: httpjson.MachineSkip, Machine: machine, Partition: partitionID, Index: index, AcceptLoss: acceptLoss,
-	})
-}
-
-// RepairMachine makes the replicas of a state machine equal. All other running replicas of a partition copy a snapshot
-// from the node fromNodeID, and set their own states aside. Calls continue. If partitionID is "", it repairs each of
-// that node's partitions in which health reports a difference. Fix the cause first.
-//
-// The error is ErrConflict if that node has no working replica, or a copy fails. It is ErrUnknown if ctx is done first;
-// the repair then continues.
-func (a Admin) RepairMachine(ctx context.Context, machine, partitionID, fromNodeID string) error {
-	return a.operator.OperateMachine(ctx, httpjson.MachineOperation{
-		Action: httpjson.MachineRepair, Machine: machine, Partition: partitionID, From: fromNodeID,
-	})
 }

@@ -11,8 +11,6 @@ import (
 	"github.com/skshohagmiah/clusterkit/internal/auth/access"
 	"github.com/skshohagmiah/clusterkit/internal/auth/httpauth"
 	"github.com/skshohagmiah/clusterkit/internal/auth/localauth"
-	"github.com/skshohagmiah/clusterkit/internal/transport/streams"
-	"github.com/skshohagmiah/clusterkit/internal/transport/tunnel"
 	"github.com/skshohagmiah/clusterkit/internal/util/guard"
 )
 
@@ -85,51 +83,31 @@ func bearerToken(r *http.Request) (string, bool) {
 	return token, ok && token != "" && strings.EqualFold(scheme, "Bearer")
 }
 
-// permission is the level of access that a route requires.
-type permission uint8
+// Permission is the level of access that an [Endpoint] requires. The zero value is invalid, so an endpoint that names
+// no permission is never served.
+type Permission uint8
 
+// The permissions.
 const (
-	permNone       permission = iota // the response is public, or the endpoint does its own check
-	permRead                         // read cluster state
-	permReadCustom                   // read custom data
-	permOperate                      // change the cluster, or read data that is restricted to operators
-	permData                         // open a stream or use a table, which then checks the client's role
-	permExport                       // read the data of all stores
-	permImport                       // replace the data of all stores, which also changes the cluster
+	PermNone       Permission = iota + 1 // the response is public, or the endpoint does its own check
+	PermRead                             // read cluster state
+	PermReadCustom                       // read custom data
+	PermOperate                          // change the cluster, or read data that is restricted to operators
+	PermData                             // open a stream or use a table, which then checks the client's role
+	PermExport                           // read the data of all stores
+	PermImport                           // replace the data of all stores, which also changes the cluster
 )
 
-// requiredPermission returns the permission that a route requires.
-func requiredPermission(method, path string) permission {
-	switch {
-	case path == tunnel.IdentityPath:
-		return permNone
-	case path == streams.Path || path == tunnel.Path || path == tablePath || path == keysPath:
-		return permData
-	case path == "/backup/export":
-		return permExport
-	case path == "/backup" || path == "/backup/begin":
-		return permImport
-	case path == debugPath, method != http.MethodGet && method != http.MethodHead:
-		return permOperate
-	case path == "/join-info" || path == "/health" || path == "/ready" || path == "/openapi.yaml" || path == "/ui" ||
-		strings.HasPrefix(path, "/ui/"):
-		return permNone
-	case path == "/data":
-		return permReadCustom
-	}
-	return permRead
-}
-
 // heldBy reports whether a client has the permission. action describes the permission for an error message.
-func (p permission) heldBy(c *access.Client) (held bool, action string) {
+func (p Permission) heldBy(c *access.Client) (held bool, action string) {
 	switch p {
-	case permNone, permRead, permData:
+	case PermNone, PermRead, PermData:
 		return true, ""
-	case permReadCustom:
+	case PermReadCustom:
 		return c.CanOperate() || c.CanRead(access.Any, ""), "read custom data, which needs Operate or all tables"
-	case permExport:
+	case PermExport:
 		return c.CanRead(access.Any, ""), "make a backup, which reads all tables"
-	case permImport:
+	case PermImport:
 		return c.CanOperate() && c.CanWrite(access.Any, ""), "restore a backup, which needs Operate and all tables"
 	}
 	return c.CanOperate(), "operate the cluster"
@@ -137,11 +115,11 @@ func (p permission) heldBy(c *access.Client) (held bool, action string) {
 
 // check returns an error unless the request has the required permission. Otherwise it returns the request with its
 // client, if it has one, in the context.
-func (a Access) check(w http.ResponseWriter, r *http.Request, required permission) (*http.Request, error) {
-	if required == permNone {
+func (a Access) check(w http.ResponseWriter, r *http.Request, required Permission) (*http.Request, error) {
+	if required == PermNone {
 		return r, nil
 	}
-	public := (required == permRead || required == permReadCustom) && !a.ProtectReads
+	public := (required == PermRead || required == PermReadCustom) && !a.ProtectReads
 	client, err := a.authenticate(r, required, public)
 	if err != nil && public {
 		return r, nil // The request needs no credentials, so wrong ones only leave it unauthenticated.
@@ -161,7 +139,7 @@ func (a Access) check(w http.ResponseWriter, r *http.Request, required permissio
 // authenticate returns the client of a request. A certificate that names a role decides alone, and a role's token
 // precedes Authorize. Otherwise an Authorize that accepts any certificate or token would make them operators.
 // It marks the connection of an operator, which exempts it from the limits on unauthenticated clients.
-func (a Access) authenticate(r *http.Request, required permission, public bool) (*access.Client, error) {
+func (a Access) authenticate(r *http.Request, required Permission, public bool) (*access.Client, error) {
 	certificate, hasCertificate := a.certificate(r)
 	if hasCertificate && certificate.Role != access.DefaultRole && certificate.Role != access.NodeRole {
 		return a.client(certificate)
@@ -212,7 +190,7 @@ func (a Access) authenticate(r *http.Request, required permission, public bool) 
 
 	// A certificate without a role often serves only for mutual TLS. If it does not suffice, the response
 	// therefore asks for a token.
-	maySuffice := required == permData || (certificate.Role == access.DefaultRole && a.Policy.HasRoles())
+	maySuffice := required == PermData || (certificate.Role == access.DefaultRole && a.Policy.HasRoles())
 	if hasCertificate && maySuffice && !tokenDecides {
 		client, certificateErr := a.Policy.Client(certificate)
 		if certificateErr != nil {
@@ -287,7 +265,7 @@ func refuseConnection(w http.ResponseWriter, reason error) error {
 // client in the context. Policy must be set.
 func (a Access) Authenticate(next http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		r, err := a.check(w, r, permData)
+		r, err := a.check(w, r, PermData)
 		if err != nil {
 			writeError(w, err)
 			return
@@ -332,9 +310,9 @@ func (a Access) isOwner(r *http.Request) bool {
 }
 
 // metricLabel returns the "who" label of clusterkit_http_access: the clients that have permission p.
-func (a Access) metricLabel(p permission) string {
+func (a Access) metricLabel(p Permission) string {
 	switch {
-	case p == permRead && !a.ProtectReads:
+	case p == PermRead && !a.ProtectReads:
 		return "anyone"
 	case a.Authorize != nil || a.Policy.HasTokens():
 		return "token"

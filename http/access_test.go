@@ -24,9 +24,9 @@ func newHandlerWithAccess(o Operator, a Access) *Handler {
 }
 
 // listEndpoints returns the handler's GET and POST paths, with path parameters filled in. It adds two
-// GET paths that h.paths omits, and one path that does not exist.
+// GET paths that h.routes.Load().paths omits, and one path that does not exist.
 func listEndpoints(h *Handler) (gets, posts []string) {
-	for _, p := range h.paths {
+	for _, p := range h.routes.Load().paths {
 		p = strings.NewReplacer("/nodes/{id}", "/nodes/node-1", "/partitions/{id}",
 			"/partitions/partition-0").Replace(p)
 		if path, ok := strings.CutPrefix(p, "POST "); ok {

@@ -17,7 +17,7 @@ func (h *Handler) Serves(r *http.Request) bool {
 	if allowsTrailingSlash(strings.TrimSuffix(r.URL.Path, "/")) {
 		return true
 	}
-	_, pattern := h.mux.Handler(r)
+	_, pattern := h.routes.Load().mux.Handler(r)
 	return pattern != "/"
 }
 

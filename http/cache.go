@@ -64,7 +64,7 @@ const maxCachedBodies = 16
 func (h *Handler) serveCached(
 	w http.ResponseWriter, r *http.Request, key string, describe func(*topology.Topology) any,
 ) error {
-	t, err := h.bootstrappedTopology()
+	t, err := h.BootstrappedTopology()
 	if err != nil {
 		return err
 	}
@@ -86,7 +86,7 @@ func (h *Handler) serveCached(
 		return body.err
 	}
 	w.Header().Set("ETag", cache.etag)
-	writeBody(w, http.StatusOK, "application/json", body.bytes)
+	WriteBody(w, http.StatusOK, "application/json", body.bytes)
 	return nil
 }
 
@@ -122,7 +122,7 @@ func (h *Handler) serveList(
 	w http.ResponseWriter, r *http.Request, field string, count func(*topology.Topology) int,
 	encoder func(*topology.Topology) (keySuffix string, encode func() encodedBody),
 ) error {
-	t, err := h.bootstrappedTopology()
+	t, err := h.BootstrappedTopology()
 	if err != nil {
 		return err
 	}
@@ -147,7 +147,7 @@ func (h *Handler) serveList(
 	w.Header().Set("Cache-Control", "no-store")
 	prefix := fmt.Appendf(nil, `{"count":%d,"%s":[`, count(t), field)
 	suffix := fmt.Appendf(nil, `],"version":%d}`+"\n", t.Version)
-	writeBody(w, http.StatusOK, "application/json", prefix, list.slice(from, to), suffix)
+	WriteBody(w, http.StatusOK, "application/json", prefix, list.slice(from, to), suffix)
 	return nil
 }
 

@@ -9,8 +9,6 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 
-	"github.com/skshohagmiah/clusterkit/http/api"
-	"github.com/skshohagmiah/clusterkit/http/httpjson"
 	"github.com/skshohagmiah/clusterkit/internal/node/membership"
 	"github.com/skshohagmiah/clusterkit/internal/status/failover"
 	"github.com/skshohagmiah/clusterkit/internal/status/health"
@@ -21,8 +19,7 @@ import (
 )
 
 // Node is the handler's view of the node that it serves. Its methods are called concurrently. They
-// must not block, except for Load, Tables, DescribeTable, VerifyTables and those of Forwarder, Operator and
-// BackupService.
+// must not block, except for Load and those of Forwarder and Operator.
 type Node interface {
 	// Topology returns the latest applied topology, never nil.
 	Topology() *topology.Topology
@@ -65,14 +62,6 @@ type Node interface {
 	// Load returns the leader's summary of the load, or nil if no leader has provided one recently. It waits for
 	// another node only for a fraction of a second. The caller must not modify the result.
 	Load(context.Context) *load.Summary
-	// Tables returns the size and the load of the cluster's tables. It waits for the other nodes for a
-	// bounded time. The caller must not modify the result.
-	Tables(context.Context) (api.TableReport, error)
-	// DescribeTable is like Tables for one table. It returns topology.ErrNotFound if there is no such table.
-	DescribeTable(ctx context.Context, name string) (api.TableDescription, error)
-	// VerifyTables checks all replicas of the cluster's tables, and blocks until it has finished. It calls progress
-	// on the caller's goroutine.
-	VerifyTables(ctx context.Context, progress func(api.VerifyReport)) (api.VerifyReport, error)
 	// Conflicts describes the placement rules that cannot be satisfied.
 	Conflicts() []string
 	// IsNodeRequest reports whether the request presented a node certificate. Without TLS nodes cannot be
@@ -81,12 +70,8 @@ type Node interface {
 	// AcceptStream takes ownership of an authorized connection, performs the stream handshake and passes the
 	// stream to the application. access.OfConn returns the connection's client.
 	AcceptStream(net.Conn)
-	// ServeKeys serves an authorized request for the keys of a table, and blocks until the response is complete.
-	// It returns topology.ErrNotFound, without a response, if the cluster has never had the table.
-	ServeKeys(w http.ResponseWriter, r *http.Request, table string) error
 	Forwarder
 	Operator
-	BackupService
 }
 
 // Operator executes the operations of the POST endpoints, on any node. A method that changes the
@@ -107,11 +92,6 @@ type Operator interface {
 	// PromoteReplica makes node the primary of offline partitions, even though its data may be stale.
 	// Without partitions, it promotes every offline partition that the node has a replica of.
 	PromoteReplica(ctx context.Context, node string, partitions ...string) error
-	// AlterTable and DropTable also wait until all other active nodes have applied the change.
-	AlterTable(context.Context, fsm.AlterTable) error
-	DropTable(context.Context, fsm.DropTable) error
-	// OperateMachine runs an operation on a state machine.
-	OperateMachine(context.Context, httpjson.MachineOperation) error
 	// Preview returns the moves that a scenario would cause, without changing the cluster.
 	Preview(topology.Scenario) (topology.Preview, error)
 	// SafeToStop reports whether the node can stop without a loss of quorum or of a partition.
@@ -153,6 +133,8 @@ type Config struct {
 	// ForwardServices names the services that POST /forward connects clients to. Other services need
 	// the permission to operate.
 	ForwardServices []string
+	// ForwardOnly is the node's option of that name.
+	ForwardOnly bool
 	// Insecure is true if Security.Insecure leaves the cluster port or gossip unprotected. The handler only
 	// exports it as a metric.
 	Insecure bool

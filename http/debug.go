@@ -22,7 +22,7 @@ func (h *Handler) serveDebug(w http.ResponseWriter, _ *http.Request) error {
 	if !ok {
 		return codeNotReady.errorf("the number of goroutines has just doubled: try again")
 	}
-	return writeOK(w, map[string]any{
+	return WriteOK(w, map[string]any{
 		"node_id": h.node.ID(), "options": h.config.Options, "goroutines": formatStacks(records[:n]),
 	})
 }

@@ -45,6 +45,7 @@ var (
 	codeConnections     = defineCode("too_many_connections", http.StatusTooManyRequests)
 	codeOverloaded      = defineCode("overloaded", http.StatusTooManyRequests)
 	codeNotFound        = defineCode("not_found", http.StatusNotFound, fsm.OutcomeNotFound)
+	codeNoTables        = defineCode("no_tables", http.StatusNotFound)
 	codeMethod          = defineCode("method_not_allowed", http.StatusMethodNotAllowed)
 	_                   = defineCode("conflict", http.StatusConflict, fsm.OutcomeConflict, fsm.OutcomeNotPrimary)
 	codeWrongCluster    = defineCode("wrong_cluster", http.StatusConflict)
@@ -69,6 +70,12 @@ type apiError struct {
 func (c errorCode) errorf(format string, args ...any) error {
 	return &apiError{c, fmt.Sprintf(format, args...)}
 }
+
+// MissingParameter returns an error with the code missing_parameter.
+func MissingParameter(message string) error { return &apiError{codeMissingParam, message} }
+
+// NoTables returns an error with the code no_tables. With not_found, a client might conclude that its data is gone.
+func NoTables(message string) error { return &apiError{codeNoTables, message} }
 
 func (e *apiError) Error() string { return e.message }
 
@@ -100,9 +107,9 @@ func writeError(w http.ResponseWriter, err error) {
 	writeJSON(w, statusByCode[c], map[string]any{"error": map[string]string{"code": string(c), "message": message}})
 }
 
-// writeOK writes v as JSON with status 200. It always returns nil, so an endpoint can return its
+// WriteOK writes v as JSON with status 200. It always returns nil, so an endpoint can return its
 // result.
-func writeOK(w http.ResponseWriter, v any) error {
+func WriteOK(w http.ResponseWriter, v any) error {
 	writeJSON(w, http.StatusOK, v)
 	return nil
 }
@@ -116,16 +123,16 @@ func writeJSON(w http.ResponseWriter, status int, v any) {
 		body = []byte(`{"error":{"code":"internal","message":"cannot encode the response: this is a bug"}}`)
 	}
 	w.Header().Set("Cache-Control", "no-store")
-	writeBody(w, status, "application/json", append(body, '\n'))
+	WriteBody(w, status, "application/json", append(body, '\n'))
 }
 
 // writeChunkBytes is the size of one write. Each write counts as activity, so a slow download does not
 // look idle.
 const writeChunkBytes = 64 << 10
 
-// writeBody writes a complete response. The body is the concatenation of the given slices.
-// If the client has no room for it, writeBody responds with that error instead.
-func writeBody(w http.ResponseWriter, status int, contentType string, body ...[]byte) {
+// WriteBody writes a complete response. The body is the concatenation of the given slices.
+// If the client has no room for it, WriteBody responds with that error instead.
+func WriteBody(w http.ResponseWriter, status int, contentType string, body ...[]byte) {
 	size := 0
 	for _, b := range body {
 		size += len(b)

@@ -26,8 +26,8 @@ const (
 	heartbeatInterval = 5 * time.Second
 	// leaderPollInterval is how often a stream checks the Raft leader, which can change without a commit.
 	leaderPollInterval = 500 * time.Millisecond
-	// eventWriteTimeout is how long a client may take to read one event.
-	eventWriteTimeout = 10 * time.Second
+	// EventWriteTimeout is how long a client may take to read one event.
+	EventWriteTimeout = 10 * time.Second
 	// retryDirective starts every stream. It makes a browser reconnect one second after a disconnect.
 	retryDirective = "retry: 1000\n\n"
 )
@@ -247,7 +247,7 @@ func (s *eventStream) resume(t *topology.Topology) error {
 	return s.send(encodeSSE("", "compacted", httpjson.CompactedEvent{From: from, Version: t.Version}))
 }
 
-// send writes and flushes p within eventWriteTimeout. That deadline replaces the server's
+// send writes and flushes p within EventWriteTimeout. That deadline replaces the server's
 // WriteTimeout, which would otherwise close the stream.
 func (s *eventStream) send(p []byte) error {
 	release, err := reserveResponse(s.w, len(p))
@@ -255,7 +255,7 @@ func (s *eventStream) send(p []byte) error {
 		return err
 	}
 	defer release()
-	_ = s.controller.SetWriteDeadline(time.Now().Add(eventWriteTimeout))
+	_ = s.controller.SetWriteDeadline(time.Now().Add(EventWriteTimeout))
 	if _, err := s.w.Write(p); err != nil {
 		return err
 	}

@@ -296,7 +296,7 @@ func TestEvents_DropsStalledClient(t *testing.T) {
 		if h.feed.streams.open.Load() != 1 {
 			t.Errorf("after a disconnect: got %d open streams, want 1", h.feed.streams.open.Load())
 		}
-		time.Sleep(eventWriteTimeout + time.Second)
+		time.Sleep(EventWriteTimeout + time.Second)
 		synctest.Wait()
 		if h.feed.streams.open.Load() != 0 || len(f.subs) != 0 {
 			t.Errorf("got %d streams and %d subscriptions, want none", h.feed.streams.open.Load(), len(f.subs))

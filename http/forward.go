@@ -59,7 +59,7 @@ func (h *Handler) dialDestination(w http.ResponseWriter, r *http.Request) (net.C
 	}
 	// A service may rely on the network to keep clients out, and it sees this node as the source.
 	if !slices.Contains(h.config.ForwardServices, service) {
-		if _, err := h.config.Access.check(w, r, permOperate); err != nil {
+		if _, err := h.config.Access.check(w, r, PermOperate); err != nil {
 			return nil, codeFor(err).errorf("only operators may reach the service %s through a node: "+
 				"if it authenticates its clients, add it to Security.ForwardServices", quoted(service))
 		}
@@ -79,7 +79,7 @@ func (h *Handler) serveIdentity(w http.ResponseWriter, r *http.Request) error {
 		return codeMissingParam.errorf("an ID is missing: set the parameters cluster and node")
 	}
 	match := query.Get("cluster") == h.node.ClusterID() && query.Get("node") == h.node.ID()
-	return writeOK(w, map[string]bool{"match": match})
+	return WriteOK(w, map[string]bool{"match": match})
 }
 
 // checkCluster rejects a request that is meant for another cluster. A redeployed cluster may have the same

@@ -28,17 +28,18 @@ func FuzzHandler(f *testing.F) {
 		newTestHandler(newFakeNode()), newTestHandler(newUnbootstrappedNode()),
 	}
 	for _, h := range handlers {
+		h.Extend(Extension{Endpoints: []Endpoint{Get("/named/{name}", PermRead, serveNothing)}})
 		h.Close() // so that streams and long polls return immediately
 	}
 	for _, r := range append(handlers[0].readRoutes(), handlers[0].operationRoutes()...) {
 		for _, method := range []string{"GET", "POST", "HEAD"} {
-			f.Add(method, strings.Replace(r.path, "{id}", "node-1", 1), "", "Content-Type", "application/json", "")
+			f.Add(method, strings.Replace(r.Path, "{id}", "node-1", 1), "", "Content-Type", "application/json", "")
 		}
 	}
 	for _, target := range []string{"/cluster?version=4&wait=1ms", "/cluster?version=4&wait=-1s",
 		"/partitions/key?key=a", "/partitions/key?key=a&key=b", "/nodes?offset=-1", "/nodes?offset=1&limit=1",
 		"//", "/partitions/../x", "/%00", "/metrics?x=%zz", "*", "/events?from=4", "/ui/app.js", "/data?key=k",
-		"/nodes/node-1/cordon"} {
+		"/nodes/node-1/cordon", "/named/a", "/named/..", "/named//a"} {
 		path, query, _ := strings.Cut(target, "?")
 		f.Add("GET", path, query, "If-None-Match", `W/"CLUSTER7-4", "`, "")
 	}

@@ -37,8 +37,7 @@ const (
 type Handler struct {
 	config   Config
 	node     Node // config.Node
-	mux      *http.ServeMux
-	paths    []string // the endpoints that GET / lists
+	routes   atomic.Pointer[routeTable]
 	build    buildJSON
 	metrics  *metrics
 	cache    atomic.Pointer[responseCache]
@@ -56,103 +55,59 @@ type Handler struct {
 
 var _ http.Handler = (*Handler)(nil)
 
-// route binds a path to an endpoint.
-type route struct {
-	path  string
-	serve endpoint
-	// query lists the allowed query parameters.
-	query []string
-}
-
-// endpoint handles a request. If it returns an error, the caller writes the error response.
-type endpoint func(http.ResponseWriter, *http.Request) error
-
-// anyQuery is the route.query that allows all query parameters. It is for pages, metrics and health
-// checks, to which browsers, scrapers and load balancers add parameters of their own.
-var anyQuery = []string{"*"}
-
 // New returns a handler for c.Node. It starts no goroutines and opens no listener.
 func New(c Config) *Handler {
 	c.Logger = cmp.Or(c.Logger, slog.New(slog.DiscardHandler))
 	if c.Access.Policy == nil {
 		c.Access.Policy = access.NewPolicy(nil, access.Limits{}, access.Limits{})
 	}
-	h := &Handler{config: c, node: c.Node, mux: http.NewServeMux(), build: readBuild()}
+	h := &Handler{config: c, node: c.Node, build: readBuild()}
 	h.ctx, h.cancel = context.WithCancel(context.Background())
 	h.feed.streams.embeddedSlots = make(chan struct{}, maxStreams)
 	h.polls.embeddedSlots = make(chan struct{}, maxPolls)
 	h.limiters = newRateLimiters()
 	h.originGuard = httpauth.NewGuard(c.Names...)
 	h.metrics = newMetrics(h)
-	methodsByPath := make(map[string][]string)
-	reads := h.readRoutes()
-	for _, r := range reads {
-		h.paths = append(h.paths, r.path)
-	}
-	// GET / does not list these routes. The pattern "/{$}" matches only the root path.
-	unlisted := append(uiRoutes(), route{"/{$}", h.serveIndex, anyQuery})
-	for _, r := range append(reads, unlisted...) {
-		h.handle("GET", r)
-		methodsByPath[r.path] = []string{"GET", "HEAD"}
-	}
-	for _, r := range h.operationRoutes() {
-		h.handle("POST", r)
-		methodsByPath[r.path] = append(methodsByPath[r.path], "POST")
-		h.paths = append(h.paths, "POST "+r.path)
-	}
-	for _, method := range keysMethods {
-		h.handle(method, route{keysPath, h.serveKeys, anyQuery})
-	}
-	methodsByPath[keysPath] = append([]string{"HEAD"}, keysMethods...)
-	h.paths = append(h.paths, keysPath)
-	// A pattern without a method receives the methods that were not registered above.
-	for path, methods := range methodsByPath {
-		rejectMethod := methodNotAllowed(strings.Join(methods, ", "))
-		h.mux.Handle(path, h.metrics.instrument(strings.TrimSuffix(path, "{$}"), rejectMethod))
-	}
-	h.mux.HandleFunc("/", h.notFound)
+	h.Extend(Extension{})
 	return h
 }
 
 // readRoutes returns the GET routes, in the order in which GET / lists them.
-func (h *Handler) readRoutes() []route {
-	return []route{
-		{"/cluster", h.serveCluster, []string{"version", "wait"}},
-		{"/partitions", h.servePartitions, pageParams},
-		{"/partitions/stats", h.servePartitionStats, nil},
-		{"/partitions/key", h.servePartitionForKey, []string{"key", "table"}},
-		{"/nodes", h.serveNodes, pageParams},
-		{"/nodes/{id}", h.nodeEndpoint(h.describeNode), nil},
-		{"/nodes/{id}/drain", h.nodeEndpoint(drainProgress), nil},
-		{"/nodes/{id}/safe-to-stop", h.nodeEndpoint(h.safeToStop), nil},
-		{"/settings", h.serveSettings, nil},
-		{"/rebalance", h.serveRebalance, nil},
-		{"/tables", h.serveTables, nil},
-		{tablePath, h.serveTable, nil},
-		{"/data", h.serveData, []string{"key"}},
-		{"/consensus/leader", h.serveConsensusLeader, nil},
-		{"/consensus/stats", h.serveConsensusStats, nil},
-		{"/join-info", h.serveJoinInfo, nil},
-		{tunnel.IdentityPath, h.serveIdentity, []string{"cluster", "node"}},
-		{"/status", h.serveStatus, nil},
-		{"/health", h.serveHealth, anyQuery},
-		{"/health/detailed", h.serveHealthDetailed, nil},
-		{"/ready", h.serveReady, anyQuery},
-		{"/events", h.serveEvents, []string{"from"}},
-		{"/timeline", h.serveTimeline, nil},
-		{"/failovers", h.serveFailovers, pageParams},
-		{"/metrics", h.metrics.serve, anyQuery},
-		{debugPath, h.serveDebug, nil},
-		{"/openapi.yaml", assetEndpoint("application/yaml", openAPIText), nil},
-		{"/ui", dashboardEndpoint(), anyQuery},
+func (h *Handler) readRoutes() []Endpoint {
+	return []Endpoint{
+		Get("/cluster", PermRead, h.serveCluster, "version", "wait"),
+		Get("/partitions", PermRead, h.servePartitions, pageParams...),
+		Get("/partitions/stats", PermRead, h.servePartitionStats).Scanning(),
+		Get("/partitions/key", PermRead, h.servePartitionForKey, "key", "table"),
+		Get("/nodes", PermRead, h.serveNodes, pageParams...),
+		Get("/nodes/{id}", PermRead, h.nodeEndpoint(h.describeNode)).Scanning(),
+		Get("/nodes/{id}/drain", PermRead, h.nodeEndpoint(drainProgress)).Scanning(),
+		Get("/nodes/{id}/safe-to-stop", PermRead, h.nodeEndpoint(h.safeToStop)).Scanning(),
+		Get("/settings", PermRead, h.serveSettings),
+		Get("/rebalance", PermRead, h.serveRebalance).Scanning(),
+		Get("/data", PermReadCustom, h.serveData, "key"),
+		Get("/consensus/leader", PermRead, h.serveConsensusLeader),
+		Get("/consensus/stats", PermRead, h.serveConsensusStats),
+		Get("/join-info", PermNone, h.serveJoinInfo),
+		Get(tunnel.IdentityPath, PermNone, h.serveIdentity, "cluster", "node"),
+		Get("/status", PermRead, h.serveStatus).Scanning(),
+		Get("/health", PermNone, h.serveHealth, AnyQuery...),
+		Get("/health/detailed", PermRead, h.serveHealthDetailed).Scanning(),
+		Get("/ready", PermNone, h.serveReady, AnyQuery...),
+		Get("/events", PermRead, h.serveEvents, "from"),
+		Get("/timeline", PermRead, h.serveTimeline),
+		Get("/failovers", PermRead, h.serveFailovers, pageParams...),
+		Get("/metrics", PermRead, h.metrics.serve, AnyQuery...),
+		Get(debugPath, PermOperate, h.serveDebug),
+		Get("/openapi.yaml", PermNone, assetEndpoint("application/yaml", openAPIText)),
+		Get("/ui", PermNone, dashboardEndpoint(), AnyQuery...),
 	}
 }
 
-// handle registers a route for a method, with its access checks, rate limit and metrics. GET includes
-// HEAD.
-func (h *Handler) handle(method string, r route) {
-	required := requiredPermission(method, r.path)
-	serve := func(w http.ResponseWriter, req *http.Request) {
+// protect returns the handler of an endpoint, with its access checks and its rate limit.
+func (h *Handler) protect(e Endpoint) http.HandlerFunc {
+	required := e.Permission
+	return func(w http.ResponseWriter, req *http.Request) {
 		err := h.checkOrigin(req, required)
 		if err == nil {
 			err = h.checkCluster(req)
@@ -161,28 +116,29 @@ func (h *Handler) handle(method string, r route) {
 			req, err = h.config.Access.check(w, req, required)
 		}
 		if err == nil {
-			err = checkQuery(req, r.query)
+			err = checkQuery(req, e.Query)
 		}
 		if err == nil {
-			err = h.throttle(req, r.path)
+			err = h.throttle(req, e)
+		}
+		if err == nil {
+			err = e.checkRule(req)
 		}
 		if err == nil {
 			chargeResponseTo(w, req, required)
-			err = r.serve(w, req)
+			err = e.Serve(w, req)
 		}
 		if err != nil {
 			writeError(w, err)
 		}
 	}
-	routeLabel := strings.TrimSuffix(r.path, "{$}")
-	h.mux.Handle(method+" "+r.path, h.metrics.instrument(routeLabel, serve))
 }
 
 // checkOrigin rejects cross-site browser requests, and requests with an unknown Host header, which
 // prevents DNS rebinding. Public routes are exempt, because probes and load balancers use arbitrary
 // host names.
-func (h *Handler) checkOrigin(r *http.Request, required permission) error {
-	if required == permNone {
+func (h *Handler) checkOrigin(r *http.Request, required Permission) error {
+	if required == PermNone {
 		return nil
 	}
 	err := h.originGuard.Check(r, r.TLS != nil)
@@ -213,7 +169,7 @@ func (h *Handler) ServeHTTP(rw http.ResponseWriter, r *http.Request) {
 		writeError(w, err)
 		return
 	}
-	h.mux.ServeHTTP(w, sanitized)
+	h.routes.Load().mux.ServeHTTP(w, sanitized)
 }
 
 // setSecurityHeaders sets the headers that every response has. The dashboard overrides the content
@@ -226,7 +182,7 @@ func setSecurityHeaders(header http.Header) {
 }
 
 // sanitizeRequest enforces the size limits and validates the path. It returns a copy of the request
-// for the mux. Only a POST request, and the PUT request of a key, keep their body.
+// for the mux. Only a POST request, and a request for a PUT endpoint, keep their body.
 func (h *Handler) sanitizeRequest(w http.ResponseWriter, r *http.Request) (*http.Request, error) {
 	headerBytes := 0
 	for name, values := range r.Header {
@@ -234,21 +190,20 @@ func (h *Handler) sanitizeRequest(w http.ResponseWriter, r *http.Request) (*http
 			headerBytes += len(name) + len(v)
 		}
 	}
-	action, forTable := tableAction(r)
-	forKeys := forTable && action == "keys"
-	keepsBody := r.Method == http.MethodPost || (forKeys && r.Method == http.MethodPut)
+	target, hasName := h.routes.Load().findNamed(r)
+	keepsBody := r.Method == http.MethodPost || target.Method == http.MethodPut
 	switch {
 	case headerBytes > maxHeaderBytes:
 		return nil, codeHeadersTooLarge.errorf("the headers have %d bytes: send at most %d",
 			headerBytes, maxHeaderBytes)
-	case len(r.URL.Path)+len(r.URL.RawQuery) > maxURI && !forKeys: // a table limits its keys and cursors itself
+	case len(r.URL.Path)+len(r.URL.RawQuery) > maxURI && !target.LimitsQuery:
 		return nil, codeURITooLong.errorf("the path and query have %d bytes: send at most %d",
 			len(r.URL.Path)+len(r.URL.RawQuery), maxURI)
 	case r.ContentLength > maxRequestBody && !keepsBody:
 		return nil, errBodyTooLarge
 	}
 	if r.Body != nil && r.ContentLength != 0 && !keepsBody {
-		if _, err := io.Copy(io.Discard, limitBody(w, r, maxRequestBody)); err != nil {
+		if _, err := io.Copy(io.Discard, LimitBody(w, r, maxRequestBody)); err != nil {
 			if _, tooLarge := errors.AsType[*http.MaxBytesError](err); tooLarge {
 				return nil, errBodyTooLarge
 			}
@@ -260,14 +215,14 @@ func (h *Handler) sanitizeRequest(w http.ResponseWriter, r *http.Request) (*http
 		urlPath = trimmed
 	}
 	// The mux would respond to a non-canonical path with an HTML redirect.
-	if !forTable && urlPath != "/ui/" && (urlPath[0] != '/' || urlPath != path.Clean(urlPath)) {
+	if !hasName && urlPath != "/ui/" && (urlPath[0] != '/' || urlPath != path.Clean(urlPath)) {
 		return nil, errNoEndpoint
 	}
 	sanitized := new(http.Request)
 	*sanitized = *r
 	sanitized.URL = &url.URL{Path: urlPath, RawQuery: r.URL.RawQuery}
-	if forTable {
-		sanitized.URL.RawPath = r.URL.RawPath // the name of a table may contain escaped slashes
+	if hasName {
+		sanitized.URL.RawPath = r.URL.RawPath // the name may contain escaped slashes
 	}
 	sanitized.RequestURI = "" // the mux would reject "*" with its own error
 	if !keepsBody || r.Body == nil {
@@ -354,11 +309,11 @@ func (h *Handler) serveIndex(w http.ResponseWriter, r *http.Request) error {
 		w.WriteHeader(http.StatusFound)
 		return nil
 	}
-	return writeOK(w, map[string]any{"node": h.node.ID(), "endpoints": h.paths})
+	return WriteOK(w, map[string]any{"node": h.node.ID(), "endpoints": h.routes.Load().paths})
 }
 
-// bootstrappedTopology returns the current topology, or a not_ready error if the node has none yet.
-func (h *Handler) bootstrappedTopology() (*topology.Topology, error) {
+// BootstrappedTopology returns the current topology, or a not_ready error if the node has none yet.
+func (h *Handler) BootstrappedTopology() (*topology.Topology, error) {
 	t := h.node.Topology()
 	if !t.Bootstrapped() {
 		return nil, codeNotReady.errorf("this node has not learned the topology yet: it is starting or joining")

@@ -18,7 +18,6 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 
-	"github.com/skshohagmiah/clusterkit/http/api"
 	"github.com/skshohagmiah/clusterkit/internal/node/membership"
 	"github.com/skshohagmiah/clusterkit/internal/status/failover"
 	"github.com/skshohagmiah/clusterkit/internal/status/health"
@@ -46,23 +45,10 @@ type fakeNode struct {
 	lease           func() Lease
 	noQuorumCause   string
 	certs           map[string]time.Duration
-	tables          api.TableReport
 	load            *load.Summary
-	keys            func(w http.ResponseWriter, r *http.Request, table string) // nil without tables
-	callerIsNotNode bool                                                       // requests have no node certificate
+	callerIsNotNode bool // requests have no node certificate
 	Operator
 	Forwarder
-}
-
-func (f *fakeNode) DescribeTable(_ context.Context, name string) (api.TableDescription, error) {
-	return api.TableDescription{TableStats: api.TableStats{Name: name}}, nil
-}
-
-func (f *fakeNode) Tables(context.Context) (api.TableReport, error) {
-	if f.tables.Tables == nil {
-		return api.NewTableReport(), nil
-	}
-	return f.tables, nil
 }
 
 func (f *fakeNode) Load(context.Context) *load.Summary { return f.load }
@@ -86,18 +72,6 @@ func (f *fakeNode) Conflicts() []string                    { return nil }
 func (f *fakeNode) CollectStores(chan<- prometheus.Metric) {}
 func (f *fakeNode) IsNodeRequest(*http.Request) bool       { return !f.callerIsNotNode }
 func (f *fakeNode) AcceptStream(c net.Conn)                { _ = c.Close() }
-func (f *fakeNode) Export(context.Context, string) (BackupChunk, error) {
-	return BackupChunk{}, nil
-}
-func (f *fakeNode) Import(context.Context, BackupChunk) error { return nil }
-
-func (f *fakeNode) ServeKeys(w http.ResponseWriter, r *http.Request, table string) error {
-	if f.keys == nil {
-		return topology.ErrNotFound
-	}
-	f.keys(w, r, table)
-	return nil
-}
 
 func (f *fakeNode) History() *history.History { return &f.history }
 
@@ -341,7 +315,8 @@ func TestHandler_HeadMatchesGet(t *testing.T) {
 	t.Parallel()
 	s := httptest.NewServer(newTestHandler(newFakeNode()))
 	defer s.Close()
-	for _, path := range append(newTestHandler(newFakeNode()).paths, "/", "/ui/app.js", "/ui/app.css", "/nothing") {
+	listed := newTestHandler(newFakeNode()).routes.Load().paths
+	for _, path := range append(listed, "/", "/ui/app.js", "/ui/app.css", "/nothing") {
 		if path == "/events" || path == "/metrics" || strings.HasPrefix(path, "POST ") {
 			// /events has no Content-Length, and that of /metrics grows with every request.
 			continue
@@ -589,10 +564,11 @@ func TestHandler_SetsSecurityHeaders(t *testing.T) {
 func TestHandler_PanicAfterHeaderAbortsResponse(t *testing.T) {
 	t.Parallel()
 	h := newTestHandler(newFakeNode())
-	h.handle("GET", route{"/half", func(w http.ResponseWriter, _ *http.Request) error {
+	respondHalf := func(w http.ResponseWriter, _ *http.Request) error {
 		w.WriteHeader(http.StatusOK)
 		panic("a bug")
-	}, nil})
+	}
+	h.Extend(Extension{Endpoints: []Endpoint{Get("/half", PermRead, respondHalf)}})
 	defer func() {
 		if p := recover(); p != http.ErrAbortHandler {
 			t.Errorf("got panic %v, want http.ErrAbortHandler", p)

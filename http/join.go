@@ -55,5 +55,5 @@ func (h *Handler) serveJoinInfo(w http.ResponseWriter, r *http.Request) error {
 	if info.ClusterID == "" {
 		info.Ballot = h.node.Ballot()
 	}
-	return writeOK(w, info)
+	return WriteOK(w, info)
 }

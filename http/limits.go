@@ -84,22 +84,22 @@ func newRateLimiters() rateLimiters {
 func isProbe(path string) bool { return path == "/health" || path == "/ready" || path == "/join-info" }
 
 // throttle applies the rate limit of a route to an unauthenticated request.
-func (h *Handler) throttle(r *http.Request, path string) error {
-	if isProbe(path) {
+func (h *Handler) throttle(r *http.Request, e Endpoint) error {
+	if isProbe(e.Path) {
 		if connOf(r).limit.Limited() && !h.limiters.probes.Allow() {
 			wakeup.Sleep(r.Context(), probeDelay)
 		}
 		return nil
 	}
-	switch path {
+	switch e.Path {
 	case tunnel.IdentityPath, "/cluster":
 		// All clients ask together after a crash, and even those with a token do not send it. The response is about as
 		// cheap as a rejection, except for the body of a topology, for which serveCached charges.
 		return nil
 	case "/metrics":
 		return waitForTokens(r, h.limiters.scrapes, h.scanCost())
-	case "/status", "/partitions/stats", "/rebalance", "/tables", tablePath, "/health/detailed",
-		"/nodes/{id}", "/nodes/{id}/drain", "/nodes/{id}/safe-to-stop":
+	}
+	if e.scans {
 		return waitForTokens(r, h.limiters.requests, h.scanCost())
 	}
 	return waitForTokens(r, h.limiters.requests, 1)
@@ -154,8 +154,8 @@ func (l *longRequests) acquire(r *http.Request) (release func(), ok bool) {
 	}, true
 }
 
-// limitBody returns the request body, limited to maxBytes. It extends the read deadline for a large body.
-func limitBody(w http.ResponseWriter, r *http.Request, maxBytes int64) io.ReadCloser {
+// LimitBody returns the request body, limited to maxBytes. It extends the read deadline for a large body.
+func LimitBody(w http.ResponseWriter, r *http.Request, maxBytes int64) io.ReadCloser {
 	if rec, ok := w.(*statusRecorder); ok {
 		w = rec.ResponseWriter // MaxBytesReader needs the server's own writer to close the connection
 	}
@@ -166,8 +166,8 @@ func limitBody(w http.ResponseWriter, r *http.Request, maxBytes int64) io.ReadCl
 	return http.MaxBytesReader(w, r.Body, maxBytes)
 }
 
-// reserveBytes counts memory toward the limit of a client. If it succeeds, the caller must call release.
-func reserveBytes(client *access.Client, bytes int64) (release func(), _ error) {
+// ReserveBytes counts memory toward the limit of a client. If it succeeds, the caller must call release.
+func ReserveBytes(client *access.Client, bytes int64) (release func(), _ error) {
 	if err := client.Reserve(access.Bytes, bytes); err != nil {
 		return nil, codeOverloaded.errorf("too many bytes: %v", err)
 	}
@@ -176,20 +176,20 @@ func reserveBytes(client *access.Client, bytes int64) (release func(), _ error) 
 
 // chargeResponseTo makes reserveResponse count the response to a read toward the limit of its client. Tables and
 // backups count their own responses. Operators are exempt, so that other clients cannot lock them out.
-func chargeResponseTo(w http.ResponseWriter, r *http.Request, required permission) {
+func chargeResponseTo(w http.ResponseWriter, r *http.Request, required Permission) {
 	client := access.FromContext(r.Context())
-	isRead := required == permRead || required == permReadCustom
+	isRead := required == PermRead || required == PermReadCustom
 	if recorder, ok := w.(*statusRecorder); ok && isRead && !client.CanOperate() {
 		recorder.client = client
 	}
 }
 
-// reserveResponse is reserveBytes for a body or an event. One that fits in a single write counts as a buffer of
+// reserveResponse is ReserveBytes for a body or an event. One that fits in a single write counts as a buffer of
 // the connection. A large one counts as at most half of the limit, so that every client can read every topology.
 func reserveResponse(w http.ResponseWriter, size int) (release func(), _ error) {
 	recorder, ok := w.(*statusRecorder)
 	if !ok || size <= writeChunkBytes {
 		return func() {}, nil
 	}
-	return reserveBytes(recorder.client, min(int64(size), recorder.client.Limit(access.Bytes)/2))
+	return ReserveBytes(recorder.client, min(int64(size), recorder.client.Limit(access.Bytes)/2))
 }

@@ -213,7 +213,7 @@ func exhaustedLimiter() *rate.Limiter {
 func TestThrottle_LimitsUnauthenticatedClients(t *testing.T) {
 	const requests = 1200
 	request := func(path string) func(*Handler, *http.Request) error {
-		return func(h *Handler, r *http.Request) error { return h.throttle(r, path) }
+		return func(h *Handler, r *http.Request) error { return h.throttle(r, Endpoint{Path: path}) }
 	}
 	largeList := func(h *Handler, r *http.Request) error { return h.throttleElements(r, 10*elementsPerToken) }
 	for name, tc := range map[string]struct {
@@ -264,7 +264,7 @@ func TestThrottle_AdmitsTheDocumentedBurst(t *testing.T) {
 			for range tc.requests {
 				requests.Go(func() {
 					// The last token arrives exactly at the deadline, so only immediate rejections count.
-					if err := h.throttle(r, path); err != nil && time.Since(start) == 0 {
+					if err := h.throttle(r, Endpoint{Path: path}); err != nil && time.Since(start) == 0 {
 						rejected.Add(1)
 					}
 				})

@@ -68,7 +68,7 @@ func TestLoad_NamesAKeyOnlyToAClientThatMayReadAllData(t *testing.T) {
 			t.Errorf("token %q: got %s", token, body)
 		}
 	}
-	for _, path := range []string{"/metrics", "/timeline", "/health/detailed", "/tables", "/partitions/stats"} {
+	for _, path := range []string{"/metrics", "/timeline", "/health/detailed", "/partitions/stats"} {
 		w := get(h, path, "Authorization", "Bearer operator")
 		if strings.Contains(w.Body.String(), "secret") {
 			t.Errorf("GET %s has the key", path)

@@ -149,7 +149,7 @@ func (s scrape) collectProcess() {
 	gauges(s, "ready", "1 if the named readiness check passes.", "check", ready)
 	s.gauge("insecure", "1 if Security.Insecure leaves the cluster port or gossip unprotected.",
 		boolToFloat(s.handler.config.Insecure))
-	for action, p := range map[string]permission{"read": permRead, "operate": permOperate} {
+	for action, p := range map[string]Permission{"read": PermRead, "operate": PermOperate} {
 		s.send(prometheus.GaugeValue, "http_access", "Always 1; the labels show which clients may read or operate: "+
 			"token, owner (clients that can read the node's DataDir) or anyone.",
 			1, []string{"may", "who"}, []string{action, s.handler.config.Access.metricLabel(p)})

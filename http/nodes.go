@@ -26,9 +26,9 @@ type nodeStatusJSON struct {
 
 // nodeEndpoint returns an endpoint that responds with describe's result for the node named in the
 // path.
-func (h *Handler) nodeEndpoint(describe func(*topology.Topology, *topology.Node) any) endpoint {
+func (h *Handler) nodeEndpoint(describe func(*topology.Topology, *topology.Node) any) ServeFunc {
 	return func(w http.ResponseWriter, r *http.Request) error {
-		t, err := h.bootstrappedTopology()
+		t, err := h.BootstrappedTopology()
 		if err != nil {
 			return err
 		}
@@ -36,7 +36,7 @@ func (h *Handler) nodeEndpoint(describe func(*topology.Topology, *topology.Node)
 		if n == nil {
 			return codeNotFound.errorf("node %s not found: GET /nodes lists all nodes", quoted(r.PathValue("id")))
 		}
-		return writeOK(w, describe(t, n))
+		return WriteOK(w, describe(t, n))
 	}
 }
 
@@ -73,11 +73,11 @@ func orEmpty[T any](list []T) []T { return append([]T{}, list...) }
 
 // serveSettings serves GET /settings: the cluster settings currently in effect.
 func (h *Handler) serveSettings(w http.ResponseWriter, _ *http.Request) error {
-	t, err := h.bootstrappedTopology()
+	t, err := h.BootstrappedTopology()
 	if err != nil {
 		return err
 	}
-	return writeOK(w, api.NewSettingsDocument(t.EffectiveSettings()))
+	return WriteOK(w, api.NewSettingsDocument(t.EffectiveSettings()))
 }
 
 // rebalanceJSON is the response to GET /rebalance.
@@ -118,16 +118,16 @@ type replicaErrorJSON struct {
 }
 
 func (h *Handler) serveRebalance(w http.ResponseWriter, r *http.Request) error {
-	t, err := h.bootstrappedTopology()
+	t, err := h.BootstrappedTopology()
 	if err != nil {
 		return err
 	}
-	return writeOK(w, h.describeRebalance(t).redactedFor(r))
+	return WriteOK(w, h.describeRebalance(t).redactedFor(r))
 }
 
 // redactedFor removes the errors of the copies, unless the client of r may read them.
 func (b rebalanceJSON) redactedFor(r *http.Request) rebalanceJSON {
-	if !mayReadErrors(r) {
+	if !MayReadErrors(r) {
 		for i := range b.InError {
 			b.InError[i].Problem = ""
 		}
@@ -172,7 +172,7 @@ func (h *Handler) describeRebalance(t *topology.Topology) rebalanceJSON {
 // serveData serves GET /data. It returns the custom data value for the key parameter, or lists all
 // keys if the parameter is absent.
 func (h *Handler) serveData(w http.ResponseWriter, r *http.Request) error {
-	t, err := h.bootstrappedTopology()
+	t, err := h.BootstrappedTopology()
 	if err != nil {
 		return err
 	}
@@ -186,7 +186,7 @@ func (h *Handler) serveData(w http.ResponseWriter, r *http.Request) error {
 		for i, datum := range t.Data {
 			keys[i] = key{datum.Key, len(datum.Value), datum.Version}
 		}
-		return writeOK(w, map[string]any{"version": t.Version, "keys": keys, "count": len(keys)})
+		return WriteOK(w, map[string]any{"version": t.Version, "keys": keys, "count": len(keys)})
 	}
 	name := r.URL.Query().Get("key")
 	datum := t.Datum(name)
@@ -194,7 +194,7 @@ func (h *Handler) serveData(w http.ResponseWriter, r *http.Request) error {
 		return codeNotFound.errorf("custom data key %s not found", quoted(name))
 	}
 	if !checkNotModified(w, r, strconv.Quote(strconv.FormatUint(datum.Version, 10))) {
-		writeBody(w, http.StatusOK, "application/octet-stream", datum.Value)
+		WriteBody(w, http.StatusOK, "application/octet-stream", datum.Value)
 	}
 	return nil
 }
@@ -212,7 +212,7 @@ func (h *Handler) servePlan(w http.ResponseWriter, r *http.Request) error {
 		Weights map[string]int `json:"weights"`
 		Factor  int            `json:"replication_factor"`
 	}
-	if err := decodeJSON(w, r, &in, maxJSON); err != nil {
+	if err := DecodeJSON(w, r, &in, MaxJSON); err != nil {
 		return err
 	}
 	scenario := topology.Scenario{Remove: in.Remove, Weights: in.Weights, ReplicationFactor: in.Factor}
@@ -230,7 +230,7 @@ func (h *Handler) servePlan(w http.ResponseWriter, r *http.Request) error {
 			Stage: "planned", Reason: string(m.Reason),
 		}
 	}
-	return writeOK(w, map[string]any{
+	return WriteOK(w, map[string]any{
 		"moves": moves, "copies": preview.Copies, "role_moves": preview.RoleMoves,
 		"before": preview.Before, "after": preview.After, "violations": orEmpty(preview.Violations),
 	})

@@ -9,6 +9,8 @@ info:
     node: nodes join through gossip, and the leader admits them. Operations require the header Authorization: Bearer
     TOKEN, with either the cluster's token or the node's own, which is in the file operator-token in its DataDir.
     A cluster can also require the token for reads, except for /health, /ready, /join-info, /openapi.yaml and /ui.
+    A node whose program declares no tables responds to /tables and the paths below it, /verify, /backup and
+    /backup/discard with status 404 and the code no_tables. The message names a node to ask instead.
 security: [{}, {token: []}]
 paths:
   /:
@@ -376,7 +378,8 @@ paths:
         The node asks all active nodes, waits up to 2 seconds for them, and reuses the result for 1 second. The figures
         exclude the nodes in unreachable. The response contains no keys and no values.
       responses:
-        "200": {description: The report; its arrays are empty without tables, content: {application/json: {schema: {$ref: "#/components/schemas/TableReport"}}}}
+        "200": {description: The report, content: {application/json: {schema: {$ref: "#/components/schemas/TableReport"}}}}
+        "404": {$ref: "#/components/responses/Error"}
         "503": {$ref: "#/components/responses/Error"}
   /data:
     get:
@@ -711,6 +714,7 @@ paths:
       summary: Drop the hidden tables of the unfinished restore, if there is one
       responses:
         "200": {$ref: "#/components/responses/Done"}
+        "404": {$ref: "#/components/responses/Error"}
         "503": {$ref: "#/components/responses/Error"}
         "504": {$ref: "#/components/responses/Error"}
   /join-info:
@@ -804,6 +808,7 @@ paths:
                   hooks: {$ref: "#/components/schemas/Hooks"}
                   load: {$ref: "#/components/schemas/MeasuredLoad"}
                   tables: {$ref: "#/components/schemas/TableReport"}
+                  no_tables: {type: string, description: "Replaces tables if the cluster has tables and this node has none; says which node to ask"}
         "503": {$ref: "#/components/responses/Error"}
   /health/detailed:
     get:
@@ -1084,7 +1089,7 @@ components:
             code:
               enum: [conflict, unknown, unauthorized, forbidden, unsupported_media_type, misdirected, not_implemented, not_ready, no_leader, missing_parameter, invalid_parameter, bad_request, not_found, method_not_allowed,
                      body_too_large, uri_too_long, headers_too_large, too_many_streams, too_many_connections, overloaded,
-                     denied, wrong_cluster, unreachable, internal]
+                     denied, no_tables, wrong_cluster, unreachable, internal]
             message: {type: string}
     Node:
       type: object

@@ -12,79 +12,70 @@ import (
 	"time"
 
 	"github.com/skshohagmiah/clusterkit/http/api"
-	"github.com/skshohagmiah/clusterkit/http/httpjson"
 	"github.com/skshohagmiah/clusterkit/internal/topology"
 	"github.com/skshohagmiah/clusterkit/internal/transport/streams"
 	"github.com/skshohagmiah/clusterkit/internal/transport/tunnel"
 	"github.com/skshohagmiah/clusterkit/raftstore/fsm"
 )
 
-// maxJSON limits the request body of an operation, in bytes.
-const maxJSON = 64 << 10
+// MaxJSON limits the request body of an operation, in bytes.
+const MaxJSON = 64 << 10
 
 // operationRoutes returns the POST routes. All of them require permission.
-func (h *Handler) operationRoutes() []route {
-	return []route{
-		{"/nodes/{id}/cordon", h.intentEndpoint(topology.IntentCordon), nil},
-		{"/nodes/{id}/uncordon", h.intentEndpoint(topology.IntentNone), nil},
-		{"/nodes/{id}/drain", h.intentEndpoint(topology.IntentDrain), nil},
-		{"/nodes/{id}/leave", h.intentEndpoint(topology.IntentLeave), nil},
-		{"/nodes/{id}/remove", operationEndpoint(h, h.removeNode), nil},
-		{"/nodes/{id}/restart-intent", operationEndpoint(h, h.restartIntent), nil},
-		{"/nodes/{id}/weight", operationEndpoint(h, h.setWeight), nil},
-		{"/partitions/{id}/move", operationEndpoint(h, h.movePartition), nil},
-		{"/partitions/{id}/unpin", operationEndpoint(h, h.unpinPartition), nil},
-		{"/partitions/{id}/reset", operationEndpoint(h, h.resetReplica), nil},
-		{"/partitions/promote", operationEndpoint(h, h.promoteReplica), nil},
-		{"/partitions/split", operationEndpoint(h, h.splitPartitions), nil},
-		{"/settings", operationEndpoint(h, h.configure), nil},
-		{"/upgrade", operationEndpoint(h, h.raiseClusterVersion), nil},
-		{"/rebalance", h.commandEndpoint(), nil},
-		{"/rebalance/pause", operationEndpoint(h, h.pause), nil},
-		{"/rebalance/resume", h.commandEndpoint(fsm.ResumeMoves{}), nil},
-		{"/rebalance/plan", h.servePlan, nil},
-		{tablePath + "/alter", operationEndpoint(h, h.alterTable), nil},
-		{tablePath + "/drop", operationEndpoint(h, h.dropTable), nil},
-		{tablePath + "/skip", h.machineEndpoint(httpjson.MachineSkip), nil},
-		{tablePath + "/repair", h.machineEndpoint(httpjson.MachineRepair), nil},
-		{"/verify", h.serveVerify, nil},
-		{"/data", h.putData, []string{"key", "if_version"}},
-		{"/data/delete", operationEndpoint(h, h.deleteData), []string{"key"}},
-		{streams.Path, h.serveStreamUpgrade, nil},
-		{tunnel.Path, h.serveForward, []string{"node", "service"}},
-		{"/backup", h.importBackup, nil},
-		{"/backup/begin", h.beginRestore, nil},
-		{"/backup/discard", h.commandEndpoint(fsm.DiscardRestore{}), nil},
-		{"/backup/export", h.exportBackup, nil},
+func (h *Handler) operationRoutes() []Endpoint {
+	return []Endpoint{
+		Post("/nodes/{id}/cordon", PermOperate, h.intentEndpoint(topology.IntentCordon)),
+		Post("/nodes/{id}/uncordon", PermOperate, h.intentEndpoint(topology.IntentNone)),
+		Post("/nodes/{id}/drain", PermOperate, h.intentEndpoint(topology.IntentDrain)),
+		Post("/nodes/{id}/leave", PermOperate, h.intentEndpoint(topology.IntentLeave)),
+		Post("/nodes/{id}/remove", PermOperate, OperationEndpoint(h, h.removeNode)),
+		Post("/nodes/{id}/restart-intent", PermOperate, OperationEndpoint(h, h.restartIntent)),
+		Post("/nodes/{id}/weight", PermOperate, OperationEndpoint(h, h.setWeight)),
+		Post("/partitions/{id}/move", PermOperate, OperationEndpoint(h, h.movePartition)),
+		Post("/partitions/{id}/unpin", PermOperate, OperationEndpoint(h, h.unpinPartition)),
+		Post("/partitions/{id}/reset", PermOperate, OperationEndpoint(h, h.resetReplica)),
+		Post("/partitions/promote", PermOperate, OperationEndpoint(h, h.promoteReplica)),
+		Post("/partitions/split", PermOperate, OperationEndpoint(h, h.splitPartitions)),
+		Post("/settings", PermOperate, OperationEndpoint(h, h.configure)),
+		Post("/upgrade", PermOperate, OperationEndpoint(h, h.raiseClusterVersion)),
+		Post("/rebalance", PermOperate, h.CommandEndpoint()),
+		Post("/rebalance/pause", PermOperate, OperationEndpoint(h, h.pause)),
+		Post("/rebalance/resume", PermOperate, h.CommandEndpoint(fsm.ResumeMoves{})),
+		Post("/rebalance/plan", PermOperate, h.servePlan),
+		Post("/data", PermOperate, h.putData, "key", "if_version"),
+		Post("/data/delete", PermOperate, OperationEndpoint(h, h.deleteData), "key"),
+		Post(streams.Path, PermData, h.serveStreamUpgrade),
+		Post(tunnel.Path, PermData, h.serveForward, "node", "service"),
+		Post("/backup/begin", PermImport, h.beginRestore),
 	}
 }
 
-// noBody is the input type of an operation without arguments.
-type noBody struct{}
+// NoBody is the input type of an operation without arguments.
+type NoBody struct{}
 
-// operationEndpoint returns an endpoint that decodes the JSON body into an In and calls run.
-func operationEndpoint[In any](h *Handler, run func(*http.Request, In) error) endpoint {
+// OperationEndpoint returns an endpoint that decodes the JSON body into an In and calls run.
+func OperationEndpoint[In any](h *Handler, run func(*http.Request, In) error) ServeFunc {
 	return func(w http.ResponseWriter, r *http.Request) error {
 		var in In
-		if err := decodeJSON(w, r, &in, maxJSON); err != nil {
+		if err := DecodeJSON(w, r, &in, MaxJSON); err != nil {
 			return err
 		}
-		return h.writeOperationResult(w, run(r, in))
+		return h.WriteOperationResult(w, run(r, in))
 	}
 }
 
-// writeOperationResult returns err if it is not nil. Otherwise it responds with the topology version
+// WriteOperationResult returns err if it is not nil. Otherwise it responds with the topology version
 // that this node has applied, so that the client can wait for that version on other nodes.
-func (h *Handler) writeOperationResult(w http.ResponseWriter, err error) error {
+func (h *Handler) WriteOperationResult(w http.ResponseWriter, err error) error {
 	if err != nil {
 		return err
 	}
-	return writeOK(w, map[string]uint64{"version": h.node.Topology().Version})
+	return WriteOK(w, map[string]uint64{"version": h.node.Topology().Version})
 }
 
 // readBody reads the request body. It fails if the body is larger than maxBytes.
 func readBody(w http.ResponseWriter, r *http.Request, maxBytes int64) ([]byte, error) {
-	b, err := io.ReadAll(limitBody(w, r, maxBytes))
+	b, err := io.ReadAll(LimitBody(w, r, maxBytes))
 	if _, tooLarge := errors.AsType[*http.MaxBytesError](err); tooLarge {
 		return nil, codeBodyTooLarge.errorf("the body has more than %d bytes", maxBytes)
 	}
@@ -94,9 +85,9 @@ func readBody(w http.ResponseWriter, r *http.Request, maxBytes int64) ([]byte, e
 	return b, nil
 }
 
-// decodeJSON decodes the request body. It rejects unknown fields, so that a misspelled field is not
+// DecodeJSON decodes the request body. It rejects unknown fields, so that a misspelled field is not
 // treated as omitted. An empty body is equivalent to {}.
-func decodeJSON(w http.ResponseWriter, r *http.Request, into any, maxBytes int64) error {
+func DecodeJSON(w http.ResponseWriter, r *http.Request, into any, maxBytes int64) error {
 	body, err := readBody(w, r, maxBytes)
 	if err != nil {
 		return err
@@ -125,14 +116,14 @@ func decodeJSON(w http.ResponseWriter, r *http.Request, into any, maxBytes int64
 	return nil
 }
 
-// commandEndpoint returns an endpoint that takes no arguments and commits cmds.
-func (h *Handler) commandEndpoint(cmds ...fsm.Command) endpoint {
-	return operationEndpoint(h, func(r *http.Request, _ noBody) error { return h.node.Operate(r.Context(), cmds...) })
+// CommandEndpoint returns an endpoint that takes no arguments and commits cmds.
+func (h *Handler) CommandEndpoint(cmds ...fsm.Command) ServeFunc {
+	return OperationEndpoint(h, func(r *http.Request, _ NoBody) error { return h.node.Operate(r.Context(), cmds...) })
 }
 
 // intentEndpoint returns an endpoint that sets the intent of the node named in the path.
-func (h *Handler) intentEndpoint(intent topology.NodeIntent) endpoint {
-	return operationEndpoint(h, func(r *http.Request, _ noBody) error {
+func (h *Handler) intentEndpoint(intent topology.NodeIntent) ServeFunc {
+	return OperationEndpoint(h, func(r *http.Request, _ NoBody) error {
 		return h.node.Operate(r.Context(), fsm.SetIntent{Node: r.PathValue("id"), Intent: intent})
 	})
 }
@@ -149,7 +140,7 @@ func (h *Handler) restartIntent(r *http.Request, in struct {
 	if in.TTL == nil {
 		return codeMissingParam.errorf(`the field ttl is required: {"ttl":"2m"}; "0s" cancels the announced restart`)
 	}
-	ttl, err := parseTTL(in.TTL)
+	ttl, err := ParseTTL(in.TTL)
 	if err != nil {
 		return err
 	}
@@ -193,7 +184,7 @@ func (h *Handler) movePartition(r *http.Request, in struct {
 	return h.node.MovePartition(r.Context(), r.PathValue("id"), in.From, in.To)
 }
 
-func (h *Handler) unpinPartition(r *http.Request, _ noBody) error {
+func (h *Handler) unpinPartition(r *http.Request, _ NoBody) error {
 	return h.node.UnpinPartition(r.Context(), r.PathValue("id"))
 }
 
@@ -221,7 +212,7 @@ func (h *Handler) pause(r *http.Request, in struct {
 	TTL    *string `json:"ttl"`
 	Reason string  `json:"reason"`
 }) error {
-	ttl, err := parseTTL(in.TTL)
+	ttl, err := ParseTTL(in.TTL)
 	if err != nil {
 		return err
 	}
@@ -230,8 +221,8 @@ func (h *Handler) pause(r *http.Request, in struct {
 	})
 }
 
-// parseTTL parses the ttl field with time.ParseDuration. It returns 0 if the field is omitted.
-func parseTTL(text *string) (time.Duration, error) {
+// ParseTTL parses the ttl field with time.ParseDuration. It returns 0 if the field is omitted.
+func ParseTTL(text *string) (time.Duration, error) {
 	if text == nil {
 		return 0, nil
 	}
@@ -259,10 +250,10 @@ func (h *Handler) putData(w http.ResponseWriter, r *http.Request) error {
 		}
 		put.IfVersion = &version
 	}
-	return h.writeOperationResult(w, h.node.Operate(r.Context(), put))
+	return h.WriteOperationResult(w, h.node.Operate(r.Context(), put))
 }
 
-func (h *Handler) deleteData(r *http.Request, _ noBody) error {
+func (h *Handler) deleteData(r *http.Request, _ NoBody) error {
 	key, err := requiredParam(r, "key")
 	if err != nil {
 		return err

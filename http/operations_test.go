@@ -2,7 +2,6 @@ package http
 
 import (
 	"context"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"net/http"
@@ -11,7 +10,6 @@ import (
 	"testing"
 	"time"
 
-	"github.com/skshohagmiah/clusterkit/http/httpjson"
 	"github.com/skshohagmiah/clusterkit/internal/topology"
 	"github.com/skshohagmiah/clusterkit/raftstore/fsm"
 )
@@ -70,17 +68,6 @@ func (o *recordingOperator) ResetReplica(_ context.Context, p, node string) erro
 func (o *recordingOperator) PromoteReplica(_ context.Context, node string, partitions ...string) error {
 	return o.record("promote %s %v", node, partitions)
 }
-func (o *recordingOperator) AlterTable(_ context.Context, cmd fsm.AlterTable) error {
-	encoded, _ := json.Marshal(cmd)
-	return o.record("alter %s", encoded)
-}
-func (o *recordingOperator) DropTable(_ context.Context, cmd fsm.DropTable) error {
-	return o.record("drop %s %d", cmd.Name, cmd.Created)
-}
-func (o *recordingOperator) OperateMachine(_ context.Context, op httpjson.MachineOperation) error {
-	encoded, _ := json.Marshal(op)
-	return o.record("%s %s %s", op.Action, op.Machine, encoded)
-}
 func (o *recordingOperator) Preview(s topology.Scenario) (topology.Preview, error) {
 	return topology.Preview{Copies: 3, Moves: []topology.PlannedMove{{Partition: "partition-0", To: "n"}}},
 		o.record("plan %v %v %v", s.Add, s.Remove, s.Weights)
@@ -128,13 +115,6 @@ func TestOperations_CallOperator(t *testing.T) {
 		{"/partitions/promote", `{"node":"node-2"}`, "promote node-2 []"},
 		{"/partitions/promote", `{"node":"node-2","partitions":["partition-0"]}`, "promote node-2 [partition-0]"},
 		{"/partitions/split", `{"count":4}`, "split 4"},
-		{"/tables/t/alter", `{"ttl":"0s","primary_only":false}`, `alter {"Name":"t","TTL":0,"PrimaryOnly":false}`},
-		{"/tables/%2E%2E/alter", `{"wall_clock_ttl":true}`, `alter {"Name":"..","WallClockTTL":true}`},
-		{"/tables/t/alter", `{"reset_format":true}`, `alter {"Name":"t","ResetFormat":true}`},
-		{"/tables/a%2F%2Fb/drop", `{"created":7}`, "drop a//b 7"},
-		{"/tables/kv/skip", `{"partition":"partition-4","index":"1798593965112108867","accept_loss":true}`,
-			`skip kv {"partition":"partition-4","index":"1798593965112108867","accept_loss":true}`},
-		{"/tables/kv/repair", `{"from":"n"}`, `repair kv {"from":"n"}`},
 		{"/upgrade", `{"cluster_version":2}`, "raise 2"},
 		{"/rebalance", "", "rebalance"},
 		{"/rebalance/pause", `{"ttl":"10m","reason":"new switch"}`, "pause 10m0s new switch"},
@@ -173,9 +153,6 @@ func TestOperations_RejectInvalidRequests(t *testing.T) {
 		{"/nodes/node-1/weight", `{"weight":3}{}`, 400, "unexpected data after"},
 		{"/nodes/node-1/weight", `[`, 400, "invalid JSON body"},
 		{"/nodes/node-1/cordon", `{"why":1}`, 400, "why"},
-		{"/tables/t/alter", "", 400, "one of the fields"},
-		{"/tables/t/alter", `{"ttl":"-1s"}`, 400, "use a duration"},
-		{"/tables/t%2Fdrop", "", 405, "method not allowed"},
 		{"/upgrade", "", 400, "the field cluster_version is required"},
 		{"/nodes/node-1/restart-intent", `{}`, 400, "the field ttl is required"},
 		{"/nodes/node-1/restart-intent", `{"ttl":"-1s"}`, 400, "use a duration"},
@@ -185,7 +162,7 @@ func TestOperations_RejectInvalidRequests(t *testing.T) {
 		{"/partitions/promote", `{}`, 400, "the field node is required"},
 		{"/partitions/split", `{}`, 400, "the field count is required"},
 		{"/rebalance/pause", `{"ttl":5}`, 400, "the field ttl must be a string"},
-		{"/rebalance/pause", `{"reason":"` + strings.Repeat("x", maxJSON) + `"}`, 413, "more than"},
+		{"/rebalance/pause", `{"reason":"` + strings.Repeat("x", MaxJSON) + `"}`, 413, "more than"},
 		{"/data", "", 400, "the parameter key is missing"},
 		{"/data?key=k", strings.Repeat("x", topology.MaxDataValue+1), 413, "more than"},
 		{"/rebalance?now=1", "", 400, "unknown"},

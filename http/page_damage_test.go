@@ -3,30 +3,26 @@
 package http
 
 import (
-	"context"
 	"testing"
-	"time"
 
-	"github.com/skshohagmiah/clusterkit/http/api"
+	"github.com/skshohagmiah/clusterkit/replica/tableapi"
 )
 
-// copyingNode is a node of a cluster with two running copies.
-type copyingNode struct{ *fakeNode }
-
-func (copyingNode) Tables(context.Context) (api.TableReport, error) {
-	report := api.NewTableReport()
-	report.Copies = []api.CopyStats{
+// twoCopies returns the report of a cluster with two running copies.
+func twoCopies() tableapi.TableReport {
+	report := tableapi.NewTableReport()
+	report.Copies = []tableapi.CopyStats{
 		{Partition: "partition-1", Node: "node-3", BytesLeft: 300 << 20, BytesPerSecond: 2 << 20, SecondsLeft: 180},
 		{Partition: "partition-2", Node: "node-3", BytesLeft: 20 << 20, SecondsLeft: -1, FallingBehind: true},
 	}
-	return report, nil
+	return report
 }
 
 func TestPage_ShowsDamageAndCopies(t *testing.T) {
 	browser := newChromium(t)
 	f := newPlacedCluster(3, 16)
 	f.commit(reportDamage("node-2", true))
-	pageURL, _ := serveDashboard(t, New(Config{Names: allowedTestHosts, Node: copyingNode{f}, Started: time.Now()}))
+	pageURL, _ := serveDashboard(t, withTables(newTestHandler(f), twoCopies))
 	page := browser.open(pageURL)
 	page.await(shows("#problems", "node-2 has damaged data in partition-0"))
 	page.await(`document.querySelector("#grid .p").title.includes("damaged")`)

@@ -14,11 +14,13 @@ import (
 	"testing"
 	"time"
 
-	"github.com/skshohagmiah/clusterkit/http/api"
+	"github.com/skshohagmiah/clusterkit/http/httpjson"
 	"github.com/skshohagmiah/clusterkit/internal/status/failover"
 	"github.com/skshohagmiah/clusterkit/internal/topology"
 	"github.com/skshohagmiah/clusterkit/rebalance"
 	"github.com/skshohagmiah/clusterkit/rebalance/load"
+	"github.com/skshohagmiah/clusterkit/replica/tableapi"
+	public "github.com/skshohagmiah/clusterkit/topology"
 )
 
 // shows returns a JavaScript condition that is true when an element displays a text.
@@ -90,7 +92,6 @@ func newShopNode() *shopNode {
 	f := newPlacedCluster(6, 48)
 	f.failovers = earlier.failovers
 	f.failNode("node-5", topology.DownCrash, crashTiming)
-	f.keys = serveShopKeys
 	round := load.Round{Keys: []load.Key{{Key: []byte("acme"), Partition: 21, Load: 0.8 * shopRate(21)}}}
 	for i := range f.Topology().Partitions {
 		round.Rates = append(round.Rates, shopRate(i))
@@ -108,17 +109,17 @@ func shopRate(partition int) float64 {
 	return float64(100 + partition*partition*37%290)
 }
 
-func (n *shopNode) Tables(context.Context) (api.TableReport, error) {
+func (n *shopNode) report() tableapi.TableReport {
 	wave := 1 + 0.2*math.Sin(float64(n.reports.Add(1))/3)
-	table := func(name, codec string, keys, bytes int64, reads, writes, p99 float64) api.TableStats {
-		return api.TableStats{
+	table := func(name, codec string, keys, bytes int64, reads, writes, p99 float64) tableapi.TableStats {
+		return tableapi.TableStats{
 			Name: name, Codec: codec, Keys: keys, Bytes: bytes, P99Seconds: p99,
 			RequestsPerSecond: (reads + writes) * wave, ReadsPerSecond: reads * wave, WritesPerSecond: writes * wave,
 		}
 	}
-	report := api.NewTableReport()
+	report := tableapi.NewTableReport()
 	report.WindowSeconds = 10
-	report.Tables = []api.TableStats{
+	report.Tables = []tableapi.TableStats{
 		table("carts", "cbor", 184_210, 61<<20, 5200, 1340, 0.0031),
 		table("orders", "protobuf", 2_418_977, 1630<<20, 910, 215, 0.0048),
 		table("sessions", "raw", 96_402, 23<<20, 8400, 620, 0.0012),
@@ -127,18 +128,18 @@ func (n *shopNode) Tables(context.Context) (api.TableReport, error) {
 	primaries := make(map[string]bool)
 	for i, p := range n.Topology().Partitions {
 		primaries[p.Primary] = true
-		report.Partitions = append(report.Partitions, api.PartitionStats{
+		report.Partitions = append(report.Partitions, tableapi.PartitionStats{
 			ID: p.ID, Index: i, Keys: 56_000, Bytes: int64(33+i%6) << 20,
 		})
 	}
 	for i, id := range slices.Sorted(maps.Keys(primaries)) {
-		report.Nodes = append(report.Nodes, api.NodeStats{
+		report.Nodes = append(report.Nodes, tableapi.NodeStats{
 			ID: id, DiskBytes: int64(590+17*i) << 20,
 		})
 	}
 	report.Nodes[2].Stalled = true
-	report.Unreachable = []api.MissingNode{{ID: "node-5", Error: "the node is down"}}
-	return report, nil
+	report.Unreachable = []tableapi.MissingNode{{ID: "node-5", Error: "the node is down"}}
+	return report
 }
 
 func serveShopKeys(w http.ResponseWriter, r *http.Request, table string) {
@@ -163,9 +164,9 @@ func serveShopKeys(w http.ResponseWriter, r *http.Request, table string) {
 // openShop opens the dashboard of a shopNode whose token is "secret".
 func openShop(t *testing.T) tab {
 	browser := newChromium(t)
-	pageURL, _ := serveDashboard(t, New(Config{
-		Node: newShopNode(), Started: time.Now(), Access: Access{Authorize: BearerTokens("secret")},
-	}))
+	shop := newShopNode()
+	h := New(Config{Node: shop, Started: time.Now(), Access: Access{Authorize: BearerTokens("secret")}})
+	pageURL, _ := serveDashboard(t, withTables(h, shop.report))
 	page := browser.open(pageURL)
 	page.await(isLive + " && " + shows("#tables", "carts cbor 184,210 61.0 MiB"))
 	return page
@@ -247,13 +248,15 @@ func TestPage_KeyLookup(t *testing.T) {
 func TestPage_ShowsAStateMachine(t *testing.T) {
 	browser := newChromium(t)
 	f := newPlacedCluster(3, 16)
-	f.tables = api.NewTableReport()
-	f.tables.Tables = []api.TableStats{
-		{Name: "carts", Kind: api.KindTable},
-		{Name: "ledger", Kind: api.KindStateMachine, Codec: "cbor", Bytes: 3 << 20, LogBytes: 2 << 10},
+	report := tableapi.NewTableReport()
+	report.Tables = []tableapi.TableStats{
+		{Name: "carts", Kind: tableapi.KindTable},
+		{Name: "ledger", Kind: tableapi.KindStateMachine, Codec: "cbor", Bytes: 3 << 20, LogBytes: 2 << 10},
 	}
-	f.tables.Copies = []api.CopyStats{{Partition: "partition-3", Node: "node-2", Machine: "ledger", BytesLeft: 1 << 20}}
-	pageURL, _ := serveDashboard(t, newTestHandler(f))
+	report.Copies = []tableapi.CopyStats{
+		{Partition: "partition-3", Node: "node-2", Machine: "ledger", BytesLeft: 1 << 20},
+	}
+	pageURL, _ := serveDashboard(t, withTables(newTestHandler(f), func() tableapi.TableReport { return report }))
 	page := browser.open(pageURL)
 	page.await(shows("#tables", "ledger state machine · log 2.0 KiB · cbor – 3.0 MiB"))
 	page.await(shows("#copies", "partition-3, state machine ledger node-2 1.0 MiB"))
@@ -310,4 +313,38 @@ func (page tab) resize(width int) {
 	page.call(page.session, "Emulation.setDeviceMetricsOverride", map[string]any{
 		"width": width, "height": 800, "deviceScaleFactor": 1, "mobile": false,
 	}, nil)
+}
+
+// withTables stands in for package replica. The keys are those of the shop.
+func withTables(h *Handler, report func() tableapi.TableReport) *Handler {
+	serveKeys := func(w http.ResponseWriter, r *http.Request) error {
+		serveShopKeys(w, r, r.PathValue("table"))
+		return nil
+	}
+	h.Extend(Extension{
+		Endpoints: []Endpoint{Get("/tables/{table}/keys", PermData, serveKeys, AnyQuery...)},
+		Status: func(_ context.Context, status *httpjson.TableStatus) []public.Problem {
+			status.Tables = report()
+			return nil
+		},
+	})
+	return h
+}
+
+// Behind a load balancer, the next response may come from a node that has tables.
+func TestPage_SaysThatItsNodeHasNoTables(t *testing.T) {
+	browser := newChromium(t)
+	shop := newShopNode()
+	h := newTestHandler(shop.fakeNode)
+	h.Extend(Extension{Status: func(_ context.Context, status *httpjson.TableStatus) []public.Problem {
+		status.NoTables = "<b>web</b> has no tables"
+		return nil
+	}})
+	pageURL, _ := serveDashboard(t, h)
+	page := browser.open(pageURL)
+	const isVisible = `document.getElementById("no-tables").checkVisibility()`
+	page.await(shows("#no-tables", "<b>web</b> has no tables") + " && " + isVisible)
+	page.checkFits()
+	withTables(h, shop.report)
+	page.await(shows("#tables", "carts") + " && !" + isVisible)
 }

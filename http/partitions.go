@@ -81,7 +81,7 @@ func (h *Handler) servePartitionForKey(w http.ResponseWriter, r *http.Request) e
 	if q.Has("table") && (table == "" || len(table) > maxTableBytes) {
 		return codeInvalidParam.errorf("the parameter table has %d bytes: use 1 to %d", len(table), maxTableBytes)
 	}
-	t, err := h.bootstrappedTopology()
+	t, err := h.BootstrappedTopology()
 	if err != nil {
 		return err
 	}
@@ -105,7 +105,7 @@ func (h *Handler) servePartitionForKey(w http.ResponseWriter, r *http.Request) e
 		}
 	}
 	out.setPartition(t, p)
-	return writeOK(w, out)
+	return WriteOK(w, out)
 }
 
 // locate returns the partition that the hash of the whole text selects.
@@ -167,7 +167,7 @@ func nodeLoads(t *topology.Topology) map[string]httpjson.ReplicaCounts {
 }
 
 func (h *Handler) servePartitionStats(w http.ResponseWriter, r *http.Request) error {
-	t, err := h.bootstrappedTopology()
+	t, err := h.BootstrappedTopology()
 	if err != nil {
 		return err
 	}
@@ -180,7 +180,7 @@ func (h *Handler) servePartitionStats(w http.ResponseWriter, r *http.Request) er
 	if summary := h.node.Load(r.Context()); summary != nil {
 		stats["load"] = withoutKey(summary)
 	}
-	return writeOK(w, stats)
+	return WriteOK(w, stats)
 }
 
 // hasLease reports whether this node holds a lease, or is in a gap between two. A quorum has then

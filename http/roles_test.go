@@ -44,7 +44,7 @@ func TestRoles_DataCredentialsCannotOperate(t *testing.T) {
 	_, posts := listEndpoints(h)
 	for _, credential := range [][]string{{"Authorization", "Bearer writer"}, {"Test-Certificate", "writer"}} {
 		for _, path := range posts {
-			if path == "/streams" || path == "/forward" || path == "/backup/export" {
+			if path == "/streams" || path == "/forward" {
 				continue
 			}
 			wantError(t, path, post(h, path, `{}`, credential...), http.StatusForbidden, codeDenied)
@@ -61,20 +61,11 @@ func TestRoles_Permissions(t *testing.T) {
 	t.Parallel()
 	h := newHandlerWithAccess(&recordingOperator{}, Access{Policy: rolePolicy(), ProtectReads: true})
 	for line, allowed := range map[string]string{
-		"GET /cluster":        "tenant backup writer ops admin",
-		"GET /data":           "backup writer ops admin",
-		"GET " + debugPath:    "ops admin",
-		"POST /rebalance":     "ops admin",
-		"POST /verify":        "ops admin",
-		"POST /backup/export": "backup writer admin",
-		"POST /backup/begin":  "admin",
-		"POST /backup":        "admin",
-
-		"GET /tables/carts":         "tenant backup writer ops admin",
-		"GET /tables/orders":        "backup writer ops admin",
-		"POST /tables/carts/drop":   "admin",
-		"POST /tables/carts/skip":   "admin",
-		"POST /tables/carts/repair": "admin",
+		"GET /cluster":       "tenant backup writer ops admin",
+		"GET /data":          "backup writer ops admin",
+		"GET " + debugPath:   "ops admin",
+		"POST /rebalance":    "ops admin",
+		"POST /backup/begin": "admin",
 	} {
 		method, path, _ := strings.Cut(line, " ")
 		for _, role := range []string{"tenant", "backup", "writer", "ops", "admin", "unknown"} {
@@ -130,32 +121,6 @@ func TestAuthenticate_ChoosesTheRole(t *testing.T) {
 			t.Errorf("certificate %q and token %q: got %d %s, want %d with %q",
 				tc.certificate, tc.token, w.Code, w.Body, tc.status, tc.want)
 		}
-	}
-}
-
-func TestBackup_CountsTowardByteLimit(t *testing.T) {
-	t.Parallel()
-	policy := rolePolicy()
-	h := newHandlerWithAccess(&recordingOperator{}, Access{Policy: policy, Certificate: certificateInHeader})
-	client, err := policy.Client(access.Identity{Role: "admin"})
-	if err != nil {
-		t.Fatal(err)
-	}
-	const otherRequests = (256 - 8) << 20
-	client.Charge(access.Bytes, otherRequests)
-	for _, path := range []string{"/backup/export", "/backup"} {
-		w := post(h, path, `{}`, "Test-Certificate", "admin")
-		if held := client.Used(access.Bytes) - otherRequests; w.Code != http.StatusOK || held != 0 {
-			t.Errorf("%s: got status %d and %d held bytes, want 200 and none", path, w.Code, held)
-		}
-		w = post(h, path, `{"`+strings.Repeat("x", 64<<10)+`":1}`, "Test-Certificate", "admin")
-		if w.Code != http.StatusBadRequest || w.Body.Len() > 9<<10 {
-			t.Errorf("%s: got status %d with %d bytes, want 400 with a short message", path, w.Code, w.Body.Len())
-		}
-		client.Charge(access.Bytes, 1)
-		w = post(h, path, `{}`, "Test-Certificate", "admin")
-		wantError(t, path, w, http.StatusTooManyRequests, codeOverloaded)
-		client.Release(access.Bytes, 1)
 	}
 }
 

@@ -18,12 +18,12 @@ import (
 )
 
 // statusTimeout limits how long GET /status waits for the figures of other nodes. It exceeds the 2 s after which
-// Node.Tables gives up on a node, so that one silent node does not hide the figures of the others.
+// the tables give up on a node, so that one silent node does not hide the figures of the others.
 const statusTimeout = 3 * time.Second
 
 // serveStatus serves GET /status. Operators ask during outages, so it fails only on a node without a topology.
 func (h *Handler) serveStatus(w http.ResponseWriter, r *http.Request) error {
-	t, err := h.bootstrappedTopology()
+	t, err := h.BootstrappedTopology()
 	if err != nil {
 		if cause := h.node.Observations().NoQuorumCause; cause != "" {
 			return codeNotReady.errorf("this node has not learned the topology yet: %s", cause)
@@ -33,10 +33,10 @@ func (h *Handler) serveStatus(w http.ResponseWriter, r *http.Request) error {
 	if err := h.throttleElements(r, len(t.Nodes)+len(t.Partitions)); err != nil {
 		return err
 	}
-	measured := h.measure(r.Context()) // It may wait, so everything else is read afterwards.
+	measured, tables := h.measure(r.Context()) // It may wait, so everything else is read afterwards.
 	t, seen := h.node.Topology(), h.node.Observations()
 	status := h.describeCluster(asKnown(t, !seen.NoQuorum))
-	status.Load, status.Tables = withoutKey(measured.Load), measured.Tables
+	status.Load, status.TableStatus = withoutKey(measured.Load), tables
 
 	// A meter does not know to which table, cache or route a key belongs, so no narrower grant suffices.
 	// CanRead would take a nil client for the application itself, but here it is an anonymous one.
@@ -47,24 +47,22 @@ func (h *Handler) serveStatus(w http.ResponseWriter, r *http.Request) error {
 	seen.Measurements = measured
 	status.Health = health.Of(t, seen)
 	status.Redacted = redactErrors(status.Problems, r) || status.Redacted
-	return writeOK(w, status)
+	return WriteOK(w, status)
 }
 
 // measure collects the figures that take time. Without a quorum it returns none, rather than wait for missing nodes.
-func (h *Handler) measure(ctx context.Context) (measured health.Measurements) {
+func (h *Handler) measure(ctx context.Context) (measured health.Measurements, tables httpjson.TableStatus) {
 	if !h.hasLease() {
-		return measured
+		return measured, tables
 	}
 	ctx, cancel := context.WithTimeout(ctx, statusTimeout)
 	defer cancel()
 	measured.Load = h.node.Load(ctx)
-	if report, err := h.node.Tables(ctx); err != nil {
-		measured.TablesErr = err
-	} else {
-		measured.Tables = &report
+	if describe := h.routes.Load().extension.Status; describe != nil {
+		measured.TableWarnings = describe(ctx, &tables)
 	}
 	measured.Conflicts = h.node.Conflicts()
-	return measured
+	return measured, tables
 }
 
 // asKnown returns t for display. Without a quorum, a node cannot tell whether the others have failed or have carried on
@@ -93,16 +91,16 @@ func (h *Handler) describeCluster(t *topology.Topology) httpjson.Status {
 	return status
 }
 
-// mayReadErrors reports whether the client of r gets the application's errors. Only an operator does, because reads
+// MayReadErrors reports whether the client of r gets the application's errors. Only an operator does, because reads
 // are public by default, and such an error may contain a password.
-func mayReadErrors(r *http.Request) bool {
+func MayReadErrors(r *http.Request) bool {
 	client := access.FromContext(r.Context())
 	return client != nil && client.CanOperate()
 }
 
 // redactErrors removes the errors that the client of r may not read, and reports whether it has removed any.
 func redactErrors(problems []public.Problem, r *http.Request) (redacted bool) {
-	if mayReadErrors(r) {
+	if MayReadErrors(r) {
 		return false
 	}
 	for i := range problems {
@@ -126,7 +124,7 @@ func (h *Handler) serveConsensusLeader(w http.ResponseWriter, _ *http.Request) e
 	if n == nil || !h.hasLease() {
 		return codeNoLeader.errorf("no leader is known: an election is in progress, or this node cannot reach a quorum")
 	}
-	return writeOK(w, map[string]any{
+	return WriteOK(w, map[string]any{
 		"leader_id": n.ID, "leader_ip": n.IP, "leader_raft_addr": n.RaftAddr, "term": c.Term,
 	})
 }
@@ -134,7 +132,7 @@ func (h *Handler) serveConsensusLeader(w http.ResponseWriter, _ *http.Request) e
 func (h *Handler) serveConsensusStats(w http.ResponseWriter, _ *http.Request) error {
 	c := h.node.Consensus()
 	t := h.node.Topology()
-	return writeOK(w, struct {
+	return WriteOK(w, struct {
 		fsm.RaftStatus
 		NodeID    string   `json:"node_id"`
 		LeaderID  string   `json:"leader_id"`
@@ -230,7 +228,7 @@ func suffrage(c fsm.RaftStatus, uuid string) string {
 // serveHealth serves GET /health, the liveness probe. Its status never depends on the cluster.
 // Otherwise a loss of quorum would make the orchestrator restart the very nodes that could restore it.
 func (h *Handler) serveHealth(w http.ResponseWriter, _ *http.Request) error {
-	return writeOK(w, map[string]any{"status": "ok", "node_id": h.node.ID(), "uptime_seconds": h.uptimeSeconds()})
+	return WriteOK(w, map[string]any{"status": "ok", "node_id": h.node.ID(), "uptime_seconds": h.uptimeSeconds()})
 }
 
 // uptimeSeconds returns the uptime in seconds, truncated to milliseconds.
@@ -267,7 +265,7 @@ func (h *Handler) serveHealthDetailed(w http.ResponseWriter, r *http.Request) er
 	case len(t.ServiceProblems()) > len(report.Find(public.ProblemLeaseGrowing)): // A long lease fails no call.
 		detail["status"] = "service_problems"
 	}
-	return writeOK(w, detail)
+	return WriteOK(w, detail)
 }
 
 // refusalText returns a phrase such as "2 of 13 partitions refuse writes (2 offline)".

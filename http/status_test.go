@@ -10,7 +10,6 @@ import (
 	"testing"
 	"time"
 
-	"github.com/skshohagmiah/clusterkit/http/api"
 	"github.com/skshohagmiah/clusterkit/http/httpjson"
 	"github.com/skshohagmiah/clusterkit/internal/testutil/bubble"
 	"github.com/skshohagmiah/clusterkit/internal/topology"
@@ -44,18 +43,17 @@ func TestStatus_NamesImpairedNodesAndPartitionsBelowMinimum(t *testing.T) {
 	}
 }
 
-// hangingNode never gets the reports of its tables.
-type hangingNode struct{ *fakeNode }
-
-func (hangingNode) Tables(ctx context.Context) (api.TableReport, error) {
+// hang is an Extension.Status that never gets the reports of the tables.
+func hang(ctx context.Context, _ *httpjson.TableStatus) []public.Problem {
 	<-ctx.Done()
-	return api.TableReport{}, ctx.Err()
+	return []public.Problem{{Kind: public.ProblemNotReporting, Severity: public.SeverityWarning}}
 }
 
 func TestStatus_RespondsDuringAnOutage(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		f := newFakeNode()
-		h := New(Config{Names: allowedTestHosts, Node: hangingNode{f}, Started: time.Now()})
+		h := newTestHandler(f)
+		h.Extend(Extension{Status: hang})
 		getAfter := func(want time.Duration) (status httpjson.Status) {
 			start := time.Now()
 			if err := json.Unmarshal(get(h, "/status").Body.Bytes(), &status); err != nil || time.Since(start) != want {

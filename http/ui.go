@@ -26,32 +26,32 @@ const uiPolicy = "default-src 'none'; script-src 'self'; style-src 'self'; conne
 
 // assetEndpoint serves an embedded file with an ETag. Browsers must revalidate on every use, so that
 // they never mix files from before and after an upgrade.
-func assetEndpoint(contentType string, body []byte) endpoint {
+func assetEndpoint(contentType string, body []byte) ServeFunc {
 	digest := sha256.Sum256(body)
 	tag := fmt.Sprintf(`"%x"`, digest[:8])
 	return func(w http.ResponseWriter, r *http.Request) error {
 		if !checkNotModified(w, r, tag) {
-			writeBody(w, http.StatusOK, contentType, body)
+			WriteBody(w, http.StatusOK, contentType, body)
 		}
 		return nil
 	}
 }
 
 // uiRoutes returns the routes below /ui/.
-func uiRoutes() []route {
+func uiRoutes() []Endpoint {
 	contentTypes := map[string]string{".js": "text/javascript; charset=utf-8", ".css": "text/css; charset=utf-8"}
-	routes := []route{{"/ui/{$}", redirectToDashboard, anyQuery}}
+	routes := []Endpoint{Get("/ui/{$}", PermNone, redirectToDashboard, AnyQuery...)}
 	files, _ := uiAssets.ReadDir("ui") // Reading embedded files cannot fail.
 	for _, file := range files {
 		name := "ui/" + file.Name()
 		body, _ := uiAssets.ReadFile(name)
-		routes = append(routes, route{"/" + name, assetEndpoint(contentTypes[path.Ext(name)], body), anyQuery})
+		routes = append(routes, Get("/"+name, PermNone, assetEndpoint(contentTypes[path.Ext(name)], body), AnyQuery...))
 	}
 	return routes
 }
 
 // dashboardEndpoint serves the dashboard's HTML page.
-func dashboardEndpoint() endpoint {
+func dashboardEndpoint() ServeFunc {
 	page := assetEndpoint("text/html; charset=utf-8", uiPage)
 	return func(w http.ResponseWriter, r *http.Request) error {
 		w.Header().Set("Content-Security-Policy", uiPolicy)

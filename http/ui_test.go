@@ -4,7 +4,6 @@ import (
 	"net/http"
 	"os"
 	"regexp"
-	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -44,8 +43,6 @@ func TestDashboard_IsSelfContained(t *testing.T) {
 	}
 }
 
-// TestOpenAPI_MatchesRoutes checks that openapi.yaml describes exactly the served paths, and that its
-// references resolve.
 // A generated client rejects a response whose value is not in the enum.
 func TestOpenAPI_ListsEveryMoveReason(t *testing.T) {
 	t.Parallel()
@@ -63,29 +60,23 @@ func TestOpenAPI_ListsEveryMoveReason(t *testing.T) {
 	}
 }
 
-func TestOpenAPI_MatchesRoutes(t *testing.T) {
+// A test in replica/internal/endpoints compares the paths with those of a node that has tables.
+func TestOpenAPI_ReferencesResolve(t *testing.T) {
 	t.Parallel()
 	f := newFakeNode()
 	h := New(Config{Names: allowedTestHosts, Node: f, Started: time.Now()})
 	text := get(h, "/openapi.yaml").Body.String()
-	var described []string
-	for _, m := range regexp.MustCompile(`(?m)^  (/[^:]*):$`).FindAllStringSubmatch(text, -1) {
-		described = append(described, m[1])
-	}
-	want := []string{"/"}
-	for _, p := range h.paths {
-		if p = strings.TrimPrefix(p, "POST "); !slices.Contains(want, p) {
-			want = append(want, p)
-		}
-	}
-	slices.Sort(described)
-	slices.Sort(want)
-	if !slices.Equal(described, want) {
-		t.Errorf("described: %v\nserved: %v", described, want)
-	}
 	for _, m := range regexp.MustCompile(`"#/components/([a-z]+)/(\w+)"`).FindAllStringSubmatch(text, -1) {
 		if !regexp.MustCompile(`(?m)^    ` + m[2] + `:`).MatchString(text) {
 			t.Errorf("reference %s does not resolve", m[0])
 		}
+	}
+}
+
+func TestDashboard_TrailingSlashRedirects(t *testing.T) {
+	t.Parallel()
+	h := New(Config{Names: allowedTestHosts, Node: newFakeNode(), Access: Access{ProtectReads: true}})
+	if w := get(h, "/ui/"); w.Code != http.StatusFound || w.Header().Get("Location") != "../ui" {
+		t.Errorf("got %d with Location %q, want a redirect to ../ui", w.Code, w.Header().Get("Location"))
 	}
 }

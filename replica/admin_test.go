@@ -54,7 +54,7 @@ func TestAdmin_FollowsATableUntilItIsCreatedAgain(t *testing.T) {
 	declare := func(node *clusterkit.ClusterKit) { New[webCart](node, "carts", Options{}) }
 	runShopRollout(t, declare, func(t *testing.T, l *shopRollout) {
 		ctx, node := t.Context(), l.Running()[1]
-		admin := node.Kit.Admin()
+		admin := AdminOf(node.Kit)
 		wantTables := func(want ...string) {
 			t.Helper()
 			tables, err := admin.Tables(ctx)
@@ -75,7 +75,7 @@ func TestAdmin_FollowsATableUntilItIsCreatedAgain(t *testing.T) {
 			l.Running()[3].App.expect(t, 204, "", fmt.Sprint("PUT /tables/carts/keys?key=", i), `{"weight":1}`)
 		}
 		wantTables("carts [node-3] ttl=0 keys=12 written=true")
-		must(t, admin.AlterTable(ctx, "carts", clusterkit.TableChange{TTL: new(time.Hour)}))
+		must(t, admin.AlterTable(ctx, "carts", TableChange{TTL: new(time.Hour)}))
 		wantTables("carts [node-3] ttl=3600 keys=12 written=true")
 		table, err := admin.DescribeTable(ctx, "carts")
 		if err != nil || table.Keys != 12 || table.Type["value.items[]"] != "string" ||
@@ -123,7 +123,7 @@ func TestAlterTable_WaitsForAllActiveNodes(t *testing.T) {
 		alter := func(ttl, timeout time.Duration) error {
 			ctx, cancel := context.WithTimeout(t.Context(), timeout)
 			defer cancel()
-			return first.Admin().AlterTable(ctx, "base", clusterkit.TableChange{TTL: &ttl})
+			return AdminOf(first).AlterTable(ctx, "base", TableChange{TTL: &ttl})
 		}
 		must(t, alter(time.Hour, time.Minute))
 		for i, node := range l.Running() {

@@ -11,9 +11,9 @@ import (
 	"testing"
 	"time"
 
-	"github.com/skshohagmiah/clusterkit/http/api"
 	"github.com/skshohagmiah/clusterkit/internal/topology"
 	"github.com/skshohagmiah/clusterkit/replica/internal/server"
+	"github.com/skshohagmiah/clusterkit/replica/tableapi"
 )
 
 // catchUpBlobBytes is the size of a value of writeBlobs.
@@ -126,7 +126,7 @@ func TestCopy_FinishesIfTheLinkIsFasterThanTheWrites(t *testing.T) {
 	})
 }
 
-func hasCopyEstimate(c api.CopyStats) bool {
+func hasCopyEstimate(c tableapi.CopyStats) bool {
 	return c.Node == "node-3" && c.BytesLeft > 0 && c.BytesPerSecond > 0 && c.SecondsLeft > 0
 }
 

@@ -63,6 +63,11 @@
 // The package cannot detect a custom codec that converts values silently, or two marshalers that accept each other's
 // bytes.
 //
+// # Administration
+//
+// [Admin] lists, alters and drops tables, and [Verify] checks their replicas. A node that declares a table also offers
+// those operations and backups in its HTTP API, which the clusterkit command calls.
+//
 // # Storage
 //
 // Each node stores its replicas in one pebble database in the directory "replica" of its DataDir, so tables

@@ -124,7 +124,7 @@ func TestDrop_EndsAScanAlthoughTheNameIsUsedAgain(t *testing.T) {
 		l.Await(time.Second, "the table works", fill)
 		recreate := sync.OnceFunc(func() {
 			time.Sleep(time.Second) // The scan fetches one page ahead.
-			must(l.T, l.kit(1).Admin().DropTable(l.ctx, "stock"))
+			must(l.T, AdminOf(l.kit(1)).DropTable(l.ctx, "stock"))
 			l.operate(l.prepareStock())
 			l.Await(time.Second, "the new table works", fill)
 		})

@@ -12,8 +12,8 @@ import (
 	"github.com/skshohagmiah/clusterkit/replica"
 )
 
-// The node's Admin lists, describes, alters and drops tables.
-func Example_administration() {
+// An Admin lists, describes, alters and drops tables.
+func ExampleAdmin() {
 	ctx := context.Background()
 	dir, err := os.MkdirTemp("", "replica-example")
 	exitOnError(err)
@@ -27,7 +27,7 @@ func Example_administration() {
 	exitOnError(node.Start())
 	defer func() { exitOnError(node.Stop()) }()
 	exitOnError(node.WaitReady(ctx))
-	admin := node.Admin()
+	admin := replica.AdminOf(node)
 
 	tables, err := admin.Tables(ctx)
 	exitOnError(err)
@@ -35,7 +35,7 @@ func Example_administration() {
 		fmt.Println(table.Name, "is declared by", table.DeclaredBy)
 	}
 
-	exitOnError(admin.AlterTable(ctx, "sessions", clusterkit.TableChange{TTL: new(2 * time.Hour)}))
+	exitOnError(admin.AlterTable(ctx, "sessions", replica.TableChange{TTL: new(2 * time.Hour)}))
 	sessions, err := admin.DescribeTable(ctx, "sessions")
 	exitOnError(err)
 	fmt.Println(sessions.Differences["node-1"])

@@ -20,8 +20,8 @@ import (
 	"github.com/prometheus/client_golang/prometheus/testutil/promlint"
 
 	"github.com/skshohagmiah/clusterkit"
-	"github.com/skshohagmiah/clusterkit/http/api"
 	"github.com/skshohagmiah/clusterkit/http/httpjson"
+	"github.com/skshohagmiah/clusterkit/replica/tableapi"
 	"github.com/skshohagmiah/clusterkit/topology"
 )
 
@@ -65,7 +65,7 @@ func (l *apiLab) wantMetric(want float64, name string, labels ...string) {
 const loadWindow = 10 * time.Second
 
 // tableReport returns a response of GET /tables that is newer than the call.
-func (l *apiLab) tableReport(node int) (report api.TableReport) {
+func (l *apiLab) tableReport(node int) (report tableapi.TableReport) {
 	l.T.Helper()
 	time.Sleep(time.Second) // A node reuses a report for that long.
 	must(l.T, json.Unmarshal([]byte(getFromNode(l.T, l.kit(node), "/tables")), &report))
@@ -314,7 +314,7 @@ func TestTableReport_CoversTheClusterThroughAFailure(t *testing.T) {
 func TestTableReport_NamesASlowNode(t *testing.T) {
 	runAPI(t, apiConfig{}, func(l *apiLab) {
 		l.disks[3].delay.Store(int64(300 * time.Millisecond))
-		var nodes []api.NodeStats
+		var nodes []tableapi.NodeStats
 		l.Await(2*time.Minute, "node-3 is reported as slow", func() bool {
 			for i := range 10 {
 				_ = l.on(1).numbers.Set(l.ctx, strconv.Itoa(i), i) // It may fail while the roles move.

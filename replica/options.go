@@ -42,7 +42,7 @@ var (
 )
 
 // Options configure a table. The zero value of a field selects its default. The cluster records TTL, WallClockTTL,
-// PrimaryOnly and Codec from the first declaration. After that, only clusterkit.Admin.AlterTable changes the first
+// PrimaryOnly and Codec from the first declaration. After that, only Admin.AlterTable changes the first
 // three, and the codec is fixed. Dial uses only Codec and Timeout.
 type Options struct {
 	// TTL is how long a key exists after its last write, unless the write sets another TTL. Without WallClockTTL,

@@ -12,10 +12,10 @@ import (
 	"testing"
 	"time"
 
-	"github.com/skshohagmiah/clusterkit/http/api"
 	"github.com/skshohagmiah/clusterkit/replica/internal/engine"
 	"github.com/skshohagmiah/clusterkit/replica/internal/kv"
 	"github.com/skshohagmiah/clusterkit/replica/internal/server"
+	"github.com/skshohagmiah/clusterkit/replica/tableapi"
 )
 
 // wantFindings verifies the cluster. Each finding is written as its kind, its node, and whether it is repaired.
@@ -185,7 +185,7 @@ func TestVerify_ReportsWhatItCannotCheck(t *testing.T) {
 	runAPI(t, apiConfig{}, func(l *apiLab) {
 		l.Crash(3)
 		reports := 0
-		_, err := Verify(l.timeout(2500*time.Millisecond), l.kit(1), func(api.VerifyReport) { reports++ })
+		_, err := Verify(l.timeout(2500*time.Millisecond), l.kit(1), func(tableapi.VerifyReport) { reports++ })
 		wantError(l.T, err, context.DeadlineExceeded)
 		if reports != 3 {
 			l.T.Errorf("got %d progress reports in 2.5 s, want 3", reports)

@@ -60,7 +60,7 @@ func checkDefaultTTLs(l *lab[ttlApp]) {
 	}
 	previous := time.Hour
 	for _, ttl := range []time.Duration{0, 2 * time.Hour, time.Hour} {
-		must(l.T, node.Kit.Admin().AlterTable(ctx, "numbers", clusterkit.TableChange{TTL: &ttl}))
+		must(l.T, AdminOf(node.Kit).AlterTable(ctx, "numbers", TableChange{TTL: &ttl}))
 		for name, update := range node.App.updates {
 			wantTTL("{a}default-"+name, previous)
 			wants := map[string]time.Duration{"{a}default-": ttl, "{a}own-": time.Hour, "{a}none-": 0}

@@ -4,9 +4,9 @@ import (
 	"context"
 
 	"github.com/skshohagmiah/clusterkit"
-	"github.com/skshohagmiah/clusterkit/http/api"
 	"github.com/skshohagmiah/clusterkit/internal/tablehost"
 	"github.com/skshohagmiah/clusterkit/replica/internal/service"
+	"github.com/skshohagmiah/clusterkit/replica/tableapi"
 )
 
 // Verify scrubs all tables of the node's cluster now, like "clusterkit verify". Every node reads its replicas from
@@ -14,19 +14,19 @@ import (
 // intact if the report has no findings. The caller owns the report.
 //
 // Verify also compares the states of the state machines that have a Checksum method, and names the others in the
-// report. A state that differs stays in health until clusterkit.Admin.RepairMachine.
+// report. A state that differs stays in health until Admin.RepairMachine.
 //
 // Unless progress is nil, Verify calls it about once per second, on the caller's goroutine. The error is that of ctx,
 // clusterkit.ErrNotReady, clusterkit.ErrStopped, or ErrInvalid if the node declares no table.
 func Verify(
-	ctx context.Context, node *clusterkit.ClusterKit, progress func(api.VerifyReport),
-) (api.VerifyReport, error) {
+	ctx context.Context, node *clusterkit.ClusterKit, progress func(tableapi.VerifyReport),
+) (tableapi.VerifyReport, error) {
 	s := service.Of(tablehost.Of(node))
 	if s == nil {
-		return api.VerifyReport{}, errNoLocalTables
+		return tableapi.VerifyReport{}, errNoLocalTables
 	}
 	if progress == nil {
-		progress = func(api.VerifyReport) {}
+		progress = func(tableapi.VerifyReport) {}
 	}
 	return s.Verify(ctx, progress)
 }

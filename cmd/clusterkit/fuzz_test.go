@@ -9,7 +9,6 @@ import (
 	"testing"
 	"time"
 
-	"github.com/skshohagmiah/clusterkit/http/httpjson"
 	"github.com/skshohagmiah/clusterkit/internal/testutil/fuzz"
 )
 
@@ -111,7 +110,7 @@ func FuzzPrintResponses(f *testing.F) {
 	f.Add([]byte(`{"nodes":[{}],"partition_states":{"":-1}}`))
 	f.Add([]byte(`null`))
 	f.Fuzz(func(t *testing.T, b []byte) {
-		var s httpjson.Status
+		var s clusterStatus
 		if json.Unmarshal(b, &s) == nil {
 			printStatus(io.Discard, s)
 		}

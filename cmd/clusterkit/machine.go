@@ -1,6 +1,8 @@
 package main
 
-import "github.com/skshohagmiah/clusterkit/http/httpjson"
+import (
+	"github.com/skshohagmiah/clusterkit/replica/tableapi"
+)
 
 // machineCmd groups the operations on a state machine.
 type machineCmd struct {
@@ -28,7 +30,7 @@ func (*machineUpgradeCmd) Help() string {
 
 // Run raises the version.
 func (c *machineUpgradeCmd) Run(e *env) error {
-	return c.runOperation(e, tablePath(c.Name)+"/alter", httpjson.TableChange{Version: &c.Target})
+	return c.runOperation(e, tablePath(c.Name)+"/alter", tableapi.AlterRequest{Version: &c.Target})
 }
 
 type machineSkipCmd struct {
@@ -47,7 +49,7 @@ func (*machineSkipCmd) Help() string {
 
 // Run skips the command.
 func (c *machineSkipCmd) Run(e *env) error {
-	body := httpjson.MachineOperation{Partition: c.Partition, Index: c.Index, AcceptLoss: c.AcceptLoss}
+	body := tableapi.MachineOperation{Partition: c.Partition, Index: c.Index, AcceptLoss: c.AcceptLoss}
 	return c.runOperation(e, tablePath(c.Name)+"/skip", body)
 }
 
@@ -65,6 +67,6 @@ func (*machineRepairCmd) Help() string {
 
 // Run repairs the replicas.
 func (c *machineRepairCmd) Run(e *env) error {
-	body := httpjson.MachineOperation{Partition: c.Partition, From: c.From}
+	body := tableapi.MachineOperation{Partition: c.Partition, From: c.From}
 	return c.runOperation(e, tablePath(c.Name)+"/repair", body)
 }

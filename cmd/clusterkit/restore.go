@@ -15,6 +15,7 @@ import (
 	"github.com/skshohagmiah/clusterkit/http/api"
 	"github.com/skshohagmiah/clusterkit/http/httpjson"
 	"github.com/skshohagmiah/clusterkit/internal/topology"
+	"github.com/skshohagmiah/clusterkit/replica/tableapi"
 	"github.com/skshohagmiah/clusterkit/replica/tablebackup"
 	public "github.com/skshohagmiah/clusterkit/topology"
 )
@@ -221,7 +222,7 @@ func (r *restoration) compareOptions(ctx context.Context) error {
 	if len(r.plan.Tables) == 0 {
 		return nil
 	}
-	var report api.TableReport
+	var report tableapi.TableReport
 	if err := r.get(ctx, "tables", nil, &report); err != nil {
 		return err
 	}

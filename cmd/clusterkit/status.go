@@ -9,8 +9,8 @@ import (
 	"text/tabwriter"
 	"time"
 
-	"github.com/skshohagmiah/clusterkit/http/api"
 	"github.com/skshohagmiah/clusterkit/http/httpjson"
+	"github.com/skshohagmiah/clusterkit/replica/tableapi"
 	"github.com/skshohagmiah/clusterkit/topology"
 )
 
@@ -25,8 +25,14 @@ type statusCmd struct {
 	Check bool `help:"Exit with 0 if the cluster is healthy, 1 if degraded, and 2 if critical or if the check fails."`
 }
 
+// clusterStatus is the response of GET /status, with the type of its tables.
+type clusterStatus struct {
+	httpjson.Status
+	Tables *tableapi.TableReport `json:"tables,omitempty"`
+}
+
 // getStatus fetches GET /status.
-func (a apiClient) getStatus(ctx context.Context) (status httpjson.Status, err error) {
+func (a apiClient) getStatus(ctx context.Context) (status clusterStatus, err error) {
 	if err := a.get(ctx, "status", nil, &status); err != nil {
 		return status, err
 	}
@@ -66,15 +72,15 @@ func (c *statusCmd) show(e *env) (topology.HealthStatus, error) {
 		}
 	}
 	if c.wantsJSON() {
-		return status.Status, printJSON(e.stdout, status)
+		return status.Health.Status, printJSON(e.stdout, status)
 	}
 	printStatus(e.stdout, status)
-	return status.Status, nil
+	return status.Health.Status, nil
 }
 
 // printStatus prints the status as text. Except for the problems, typical output fits in 80 columns.
-func printStatus(out io.Writer, s httpjson.Status) {
-	safePrintf(out, "cluster     %s (topology version %d)\nhealth      %s\n", s.Name, s.Version, s.Status)
+func printStatus(out io.Writer, s clusterStatus) {
+	safePrintf(out, "cluster     %s (topology version %d)\nhealth      %s\n", s.Name, s.Version, s.Health.Status)
 	safePrintf(out, "leader      %s\npartitions  %d:",
 		cmp.Or(s.Leader, "none known: an election is in progress, or there is no quorum"), s.PartitionCount)
 	for _, state := range []topology.PartitionState{
@@ -102,6 +108,9 @@ func printStatus(out io.Writer, s httpjson.Status) {
 	if s.Tables != nil {
 		printStorage(out, s.Tables)
 	}
+	if s.NoTables != "" {
+		safePrintf(out, "tables      %s\n", s.NoTables)
+	}
 	printFirst(out, s.Pins, func(pin httpjson.Pin) {
 		safePrintf(out, "pinned      %s of %s on %s\n", pin.Pin, pin.Partition, pin.Node)
 	})
@@ -121,18 +130,18 @@ func printFirst[T any](out io.Writer, list []T, printOne func(T)) {
 }
 
 // printStorage prints the sizes of the state machines, and the progress of the running copies.
-func printStorage(out io.Writer, report *api.TableReport) {
+func printStorage(out io.Writer, report *tableapi.TableReport) {
 	caveat := ""
 	if len(report.Unreachable) > 0 {
 		caveat = ", on the nodes that have responded"
 	}
 	for _, t := range report.Tables {
-		if t.Kind == api.KindStateMachine {
+		if t.Kind == tableapi.KindStateMachine {
 			safePrintf(out, "machine     %s: %s of state, %s of log%s\n",
 				t.Name, formatBytes(t.Bytes), formatBytes(t.LogBytes), caveat)
 		}
 	}
-	printFirst(out, report.Copies, func(c api.CopyStats) {
+	printFirst(out, report.Copies, func(c tableapi.CopyStats) {
 		subject := c.Partition
 		if c.Machine != "" {
 			subject = fmt.Sprintf("state machine %q of %s", c.Machine, c.Partition)
@@ -142,7 +151,7 @@ func printStorage(out io.Writer, report *api.TableReport) {
 }
 
 // printStatusNodes prints a table with a row for each node.
-func printStatusNodes(out io.Writer, s httpjson.Status) {
+func printStatusNodes(out io.Writer, s clusterStatus) {
 	w := tabwriter.NewWriter(out, 0, 0, columnGap, ' ', 0)
 	safePrintf(w, "NODE\tADDRESS\tSTATUS\tRAFT\tPRIMARIES\tREPLICAS\tLEARNERS")
 	if hasLoad(s) {
@@ -184,7 +193,7 @@ func formatSpread(d httpjson.Spread) string {
 	return fmt.Sprintf("%d to %d per node (max %.2fx fair share)", d.Min, d.Max, d.Imbalance)
 }
 
-func formatCopyProgress(c api.CopyStats) string {
+func formatCopyProgress(c tableapi.CopyStats) string {
 	left := formatBytes(c.BytesLeft)
 	if c.Machine != "" {
 		left += " of " + formatBytes(c.Bytes)
@@ -192,7 +201,7 @@ func formatCopyProgress(c api.CopyStats) string {
 	return left + " left, " + formatTimeLeft(c)
 }
 
-func formatTimeLeft(c api.CopyStats) string {
+func formatTimeLeft(c tableapi.CopyStats) string {
 	switch {
 	case c.FallingBehind:
 		return "falling behind"

@@ -6,7 +6,6 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/skshohagmiah/clusterkit/http/httpjson"
 	"github.com/skshohagmiah/clusterkit/internal/topology"
 	"github.com/skshohagmiah/clusterkit/rebalance/load"
 )
@@ -15,7 +14,7 @@ import (
 const maxListedBusiest = 3
 
 // hasLoad reports whether the status shows the load. It is unknown without a leader, and an idle cluster has none.
-func hasLoad(s httpjson.Status) bool { return s.Load != nil && s.Load.RequestsPerSecond > 0 }
+func hasLoad(s clusterStatus) bool { return s.Load != nil && s.Load.RequestsPerSecond > 0 }
 
 // printLoad prints the load of the cluster and its busiest partitions.
 func printLoad(out io.Writer, l *load.Summary) {

@@ -14,8 +14,7 @@ import (
 	"text/tabwriter"
 	"time"
 
-	"github.com/skshohagmiah/clusterkit/http/api"
-	"github.com/skshohagmiah/clusterkit/http/httpjson"
+	"github.com/skshohagmiah/clusterkit/replica/tableapi"
 )
 
 // catalogClient is a client of one table's record on a node's HTTP API.
@@ -27,7 +26,7 @@ type catalogClient struct {
 var errEmptyTableName = errors.New(`the name of the table is empty: "clusterkit table list" shows the names`)
 
 // describe fetches GET /tables/{table}.
-func (c *catalogClient) describe(ctx context.Context) (table api.TableDescription, _ error) {
+func (c *catalogClient) describe(ctx context.Context) (table tableapi.TableDescription, _ error) {
 	if c.Table == "" {
 		return table, errEmptyTableName
 	}
@@ -56,7 +55,7 @@ func (c *tableDescribeCmd) Run(e *env) error {
 	return printTableDescription(e.stdout, table)
 }
 
-func printTableFigures(w io.Writer, table api.TableStats) {
+func printTableFigures(w io.Writer, table tableapi.TableStats) {
 	safePrintf(w, "table\t%s\n", table.Name)
 	safePrintf(w, "codec\t%s\n", formatCodec(table.Codec))
 	safePrintf(w, "ttl\t%s\n", formatDefaultTTL(table.TTLSeconds))
@@ -66,9 +65,9 @@ func printTableFigures(w io.Writer, table api.TableStats) {
 	safePrintf(w, "size\t%s\n", formatBytes(table.Bytes))
 }
 
-func printTableDescription(out io.Writer, table api.TableDescription) error {
+func printTableDescription(out io.Writer, table tableapi.TableDescription) error {
 	w := tabwriter.NewWriter(out, 0, 0, columnGap, ' ', 0)
-	if table.Kind == api.KindStateMachine {
+	if table.Kind == tableapi.KindStateMachine {
 		printMachineFigures(w, table)
 	} else {
 		printTableFigures(w, table.TableStats)
@@ -121,7 +120,7 @@ func (*tableAlterCmd) Help() string {
 
 // Validate implements kong.Validatable.
 func (c *tableAlterCmd) Validate() error {
-	if c.change() == (httpjson.TableChange{}) {
+	if c.change() == (tableapi.AlterRequest{}) {
 		return errors.New("there is nothing to change: give --ttl, --primary-only, --wall-clock-ttl or --reset-format")
 	}
 	if c.TTL != nil && *c.TTL < 0 {
@@ -130,8 +129,10 @@ func (c *tableAlterCmd) Validate() error {
 	return nil
 }
 
-func (c *tableAlterCmd) change() httpjson.TableChange {
-	change := httpjson.TableChange{PrimaryOnly: c.PrimaryOnly, WallClockTTL: c.WallClockTTL, ResetFormat: c.ResetFormat}
+func (c *tableAlterCmd) change() tableapi.AlterRequest {
+	change := tableapi.AlterRequest{
+		PrimaryOnly: c.PrimaryOnly, WallClockTTL: c.WallClockTTL, ResetFormat: c.ResetFormat,
+	}
 	if c.TTL != nil {
 		change.TTL = new(c.TTL.String())
 	}
@@ -179,7 +180,7 @@ func (c *tableDropCmd) Run(e *env) error {
 }
 
 // confirmDrop shows what a drop would delete. It returns an error unless the user then types the table's name.
-func confirmDrop(e *env, table api.TableDescription) error {
+func confirmDrop(e *env, table tableapi.TableDescription) error {
 	if len(table.DeclaredBy) > 0 {
 		return fmt.Errorf("%s %q is declared by %q: restart those nodes with a program that does not declare it, "+
 			"or remove them from the cluster", kindOf(table.TableStats), table.Name, table.DeclaredBy)
@@ -187,7 +188,7 @@ func confirmDrop(e *env, table api.TableDescription) error {
 	warnOfMissingNodes(e.stderr, table.Unreachable)
 	contents := fmt.Sprintf("Table %q has about %s (%s)",
 		table.Name, formatKeyCount(int(table.Keys)), formatBytes(table.Bytes))
-	if table.Kind == api.KindStateMachine {
+	if table.Kind == tableapi.KindStateMachine {
 		contents = fmt.Sprintf("State machine %q has about %s of state", table.Name, formatBytes(table.Bytes))
 	}
 	safePrintf(e.stderr, "%s and %s requests per second. Only a backup can undo a drop.\n",

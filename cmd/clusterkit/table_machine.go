@@ -8,24 +8,24 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/skshohagmiah/clusterkit/http/api"
 	"github.com/skshohagmiah/clusterkit/internal/topology"
+	"github.com/skshohagmiah/clusterkit/replica/tableapi"
 )
 
 // kindOf returns "table" or "state machine".
-func kindOf(table api.TableStats) string {
-	return topology.TableOptions{StateMachine: table.Kind == api.KindStateMachine}.Kind()
+func kindOf(table tableapi.TableStats) string {
+	return topology.TableOptions{StateMachine: table.Kind == tableapi.KindStateMachine}.Kind()
 }
 
-func formatKeys(table api.TableStats) string {
-	if table.Kind == api.KindStateMachine {
+func formatKeys(table tableapi.TableStats) string {
+	if table.Kind == tableapi.KindStateMachine {
 		return "-"
 	}
 	return formatCount(table.Keys)
 }
 
 // printMachineFigures prints the first rows of the description of a state machine.
-func printMachineFigures(w io.Writer, machine api.TableDescription) {
+func printMachineFigures(w io.Writer, machine tableapi.TableDescription) {
 	safePrintf(w, "state machine\t%s\n", machine.Name)
 	safePrintf(w, "version\t%d\n", machine.Version)
 	nodes := make(map[int][]string)
@@ -42,7 +42,7 @@ func printMachineFigures(w io.Writer, machine api.TableDescription) {
 	safePrintf(w, "commands/s\t%s\n", formatRate(machine.WritesPerSecond))
 }
 
-func printMachineReplicas(w io.Writer, replicas []api.MachineReplica) {
+func printMachineReplicas(w io.Writer, replicas []tableapi.MachineReplica) {
 	if len(replicas) > 0 {
 		safePrintf(w, "\nPARTITION\tNODE\tAPPLIED\tSYNCED\tLAG\tSIZE\tLOG\tPHASE\n")
 	}
@@ -57,7 +57,7 @@ func printMachineReplicas(w io.Writer, replicas []api.MachineReplica) {
 }
 
 // formatPhase returns the phase of a replica, with its progress or its problem.
-func formatPhase(r api.MachineReplica) string {
+func formatPhase(r tableapi.MachineReplica) string {
 	switch {
 	case r.Copy != nil:
 		return r.Phase + ": " + formatCopyProgress(*r.Copy)
@@ -81,7 +81,7 @@ func (c *promoteCmd) showStoppedMachines(e *env) error {
 		if problem.Subject.Node != c.Node {
 			continue
 		}
-		var machine api.TableDescription
+		var machine tableapi.TableDescription
 		if err := c.get(e.ctx, tablePath(problem.Subject.Name), nil, &machine); err != nil {
 			return err
 		}
@@ -96,7 +96,7 @@ func (c *promoteCmd) showStoppedMachines(e *env) error {
 }
 
 // describeDiscard says what a promotion does to a primary's state machine. It returns "" for one that works.
-func describeDiscard(r api.MachineReplica) string {
+func describeDiscard(r tableapi.MachineReplica) string {
 	switch {
 	case r.FailedCommand != 0:
 		return fmt.Sprintf("cannot apply command %d: a promotion does not help, so fix the build, "+

@@ -5,7 +5,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/skshohagmiah/clusterkit/http/api"
+	"github.com/skshohagmiah/clusterkit/replica/tableapi"
 )
 
 // startMachineNode fakes a cluster whose state machine "ledger" has stopped on node-1, and is copied to node-2.
@@ -58,7 +58,8 @@ func TestCommands_ShowStateMachines(t *testing.T) {
 
 func TestDescribeDiscard_SaysWhereTheMachineStarts(t *testing.T) {
 	for synced, want := range map[uint64]string{0: "start empty", 700: "saved at command 700"} {
-		if got := describeDiscard(api.MachineReplica{Phase: "copying", Synced: synced}); !strings.Contains(got, want) {
+		got := describeDiscard(tableapi.MachineReplica{Phase: "copying", Synced: synced})
+		if !strings.Contains(got, want) {
 			t.Errorf("got %q, want %q in it", got, want)
 		}
 	}

@@ -8,11 +8,11 @@ import (
 	"text/tabwriter"
 	"time"
 
-	"github.com/skshohagmiah/clusterkit/http/api"
+	"github.com/skshohagmiah/clusterkit/replica/tableapi"
 )
 
 // getTableReport fetches GET /tables.
-func (a apiClient) getTableReport(ctx context.Context) (report api.TableReport, err error) {
+func (a apiClient) getTableReport(ctx context.Context) (report tableapi.TableReport, err error) {
 	if err := a.get(ctx, "tables", nil, &report); err != nil {
 		return report, err
 	}
@@ -52,7 +52,7 @@ func (c *tableListCmd) Run(e *env) error {
 	return w.Flush()
 }
 
-func warnOfMissingNodes(out io.Writer, nodes []api.MissingNode) {
+func warnOfMissingNodes(out io.Writer, nodes []tableapi.MissingNode) {
 	for _, node := range nodes {
 		safePrintf(out, "warning: the figures do not include %s: %s\n", node.ID, node.Error)
 	}

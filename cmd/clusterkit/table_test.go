@@ -16,8 +16,8 @@ import (
 	"time"
 
 	"github.com/skshohagmiah/clusterkit"
-	"github.com/skshohagmiah/clusterkit/http/api"
 	"github.com/skshohagmiah/clusterkit/replica"
+	"github.com/skshohagmiah/clusterkit/replica/tableapi"
 )
 
 type testUser struct {
@@ -261,14 +261,14 @@ func TestTablePut_ChecksAgainAfterAConcurrentWrite(t *testing.T) {
 
 func TestTableList_ShowsTheReport(t *testing.T) {
 	t.Parallel()
-	report, err := json.Marshal(api.TableReport{
+	report, err := json.Marshal(tableapi.TableReport{
 		WindowSeconds: 10,
-		Tables: []api.TableStats{
+		Tables: []tableapi.TableStats{
 			{Name: "idle\x1b[2J", Codec: "raw"},
 			{Name: "users", Codec: "cbor", TTLSeconds: 90, Keys: 1200, Bytes: 96 << 10, RequestsPerSecond: 1950.5,
 				ReadsPerSecond: 1900, WritesPerSecond: 50.5, P99Seconds: 0.0021},
 		},
-		Unreachable: []api.MissingNode{{ID: "b", Error: "the node is down"}},
+		Unreachable: []tableapi.MissingNode{{ID: "b", Error: "the node is down"}},
 	})
 	if err != nil {
 		t.Fatal(err)

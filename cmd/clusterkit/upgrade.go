@@ -5,7 +5,6 @@ import (
 	"io"
 	"strings"
 
-	"github.com/skshohagmiah/clusterkit/http/httpjson"
 	"github.com/skshohagmiah/clusterkit/internal/version"
 )
 
@@ -30,7 +29,7 @@ func (c *upgradeCmd) Run(e *env) error {
 }
 
 // printVersions prints the cluster version, and one line for each release that the nodes run.
-func printVersions(out io.Writer, s httpjson.Status) {
+func printVersions(out io.Writer, s clusterStatus) {
 	safePrintf(out, "formats     cluster version %d", s.ClusterVersion)
 	if s.HighestClusterVersion > s.ClusterVersion {
 		safePrintf(out, "; ready for \"clusterkit upgrade %d\"", s.HighestClusterVersion)

@@ -10,8 +10,8 @@ import (
 	"net/http"
 	"time"
 
-	"github.com/skshohagmiah/clusterkit/http/api"
 	"github.com/skshohagmiah/clusterkit/internal/topology"
+	"github.com/skshohagmiah/clusterkit/replica/tableapi"
 )
 
 type verifyCmd struct {
@@ -32,7 +32,7 @@ func (c *verifyCmd) Help() string {
 func (c *verifyCmd) Run(e *env) error {
 	started := e.now()
 	progress := e.startProgress()
-	report, err := c.verify(e.ctx, func(r api.VerifyReport) {
+	report, err := c.verify(e.ctx, func(r tableapi.VerifyReport) {
 		progress.update("checked %d of %d partitions and read %s", r.Finished, r.Partitions, formatBytes(r.Bytes))
 	})
 	progress.clear()
@@ -62,24 +62,25 @@ func (c *verifyCmd) Run(e *env) error {
 }
 
 // verify returns the last report of POST /verify, and passes the others to onProgress.
-func (c *verifyCmd) verify(ctx context.Context, onProgress func(api.VerifyReport)) (api.VerifyReport, error) {
+func (c *verifyCmd) verify(ctx context.Context, onProgress func(tableapi.VerifyReport)) (tableapi.VerifyReport, error) {
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
 	resp, err := c.send(ctx, http.MethodPost, c.Addr.base.JoinPath("verify"), nil, nil)
 	if err != nil {
-		return api.VerifyReport{}, err
+		return tableapi.VerifyReport{}, err
 	}
 	defer func() { _ = resp.Body.Close() }()
 	if contentType := resp.Header.Get("Content-Type"); contentType != "application/x-ndjson" {
-		return api.VerifyReport{}, c.notAPIError(resp.Request.URL, fmt.Sprintf("content type %q", contentType))
+		return tableapi.VerifyReport{}, c.notAPIError(resp.Request.URL, fmt.Sprintf("content type %q", contentType))
 	}
 	idle := time.AfterFunc(streamIdleTimeout, func() { cancel(errStreamIdle) })
 	defer idle.Stop()
 	decoder := json.NewDecoder(io.LimitReader(resp.Body, maxResponseBytes))
 	for {
-		var report api.VerifyReport
+		var report tableapi.VerifyReport
 		if err := decoder.Decode(&report); err != nil {
-			return api.VerifyReport{}, fmt.Errorf("the verification on %s did not finish: %w: run the command again",
+			return tableapi.VerifyReport{}, fmt.Errorf(
+				"the verification on %s did not finish: %w: run the command again",
 				resp.Request.URL.Host, cmp.Or(context.Cause(ctx), err))
 		}
 		if report.Done {
@@ -90,7 +91,7 @@ func (c *verifyCmd) verify(ctx context.Context, onProgress func(api.VerifyReport
 	}
 }
 
-func printFinding(out io.Writer, finding api.Finding) {
+func printFinding(out io.Writer, finding tableapi.Finding) {
 	subject := topology.PartitionID(finding.Partition)
 	if finding.Node != "" {
 		subject += " on " + finding.Node
@@ -106,19 +107,19 @@ func printFinding(out io.Writer, finding api.Finding) {
 }
 
 // findingsError describes the most serious finding and the next step. It returns nil if there are no findings.
-func findingsError(findings []api.Finding) error {
-	open := make(map[api.FindingKind]bool)
+func findingsError(findings []tableapi.Finding) error {
+	open := make(map[tableapi.FindingKind]bool)
 	for _, finding := range findings {
 		if !finding.Repaired {
 			open[finding.Kind] = true
 		}
 	}
 	switch {
-	case open[api.FindingMismatch]:
+	case open[tableapi.FindingMismatch]:
 		return errors.New(`some replicas differ without a majority: see "Replicas differ" in docs/recovery.md`)
-	case open[api.FindingDiverged]:
+	case open[tableapi.FindingDiverged]:
 		return errors.New(`the replicas of a state machine differ: see docs/state-machines.md`)
-	case open[api.FindingDamaged] || open[api.FindingOutvoted]:
+	case open[tableapi.FindingDamaged] || open[tableapi.FindingOutvoted]:
 		return errors.New(`found damage whose repair is not confirmed: follow it with "clusterkit status"`)
 	case len(open) > 0:
 		return errors.New(`some data was not checked: try again when "clusterkit status" shows all replicas in sync`)

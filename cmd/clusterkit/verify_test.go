@@ -5,7 +5,7 @@ import (
 	"net/http"
 	"testing"
 
-	"github.com/skshohagmiah/clusterkit/http/api"
+	"github.com/skshohagmiah/clusterkit/replica/tableapi"
 )
 
 func TestVerify_OnRealNode(t *testing.T) {
@@ -13,7 +13,7 @@ func TestVerify_OnRealNode(t *testing.T) {
 	n := startTableNode(t)
 	n.must(n.notes.Set(n.ctx, "key", "value"))
 	code, stdout, stderr := runCLI(n.ctx, "verify", "--addr", n.addr, "-o", "json")
-	var report api.VerifyReport
+	var report tableapi.VerifyReport
 	err := json.Unmarshal([]byte(stdout), &report)
 	if err != nil || code != exitOK || !report.Done || report.Finished != 4 || report.Bytes == 0 {
 		t.Errorf("got exit %d, %s%s", code, stdout, stderr)

@@ -51,7 +51,7 @@ func TestService_RollsOutRollsBackAndUpgrades(t *testing.T) {
 		}
 	}
 	upgrade := func() error {
-		return cluster.Node(0).Admin().AlterTable(t.Context(), "ledger", clusterkit.TableChange{Version: new(2)})
+		return replica.AdminOf(cluster.Node(0)).AlterTable(t.Context(), "ledger", replica.TableChange{Version: new(2)})
 	}
 	const addFee = "PUT /acme/entries/fee?amount=-1&parent=sale-1"
 

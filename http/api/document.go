@@ -1,6 +1,6 @@
-// Package api defines the JSON documents of a node's HTTP API: the topology ([Document]), the settings
-// ([SettingsDocument]) and the statistics of tables ([TableReport]). A Go program can decode responses into them
-// without linking the server. http/openapi.yaml lists the endpoints.
+// Package api defines the JSON documents of a node's HTTP API: the topology ([Document]) and the settings
+// ([SettingsDocument]). A Go program can decode responses into them without linking the server. Package
+// replica/tableapi has the documents of tables, and http/openapi.yaml lists the endpoints.
 package api
 
 import (

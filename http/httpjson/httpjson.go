@@ -167,13 +167,3 @@ type PlannedMove struct {
 	Stage     string `json:"stage"`
 	Reason    string `json:"reason"`
 }
-
-// TableChange is the request of POST /tables/{table}/alter. A nil field leaves its option unchanged.
-type TableChange struct {
-	// TTL is a duration such as "90s".
-	TTL          *string `json:"ttl,omitempty"`
-	PrimaryOnly  *bool   `json:"primary_only,omitempty"`
-	WallClockTTL *bool   `json:"wall_clock_ttl,omitempty"`
-	ResetFormat  bool    `json:"reset_format,omitempty"`
-	Version      *int    `json:"version,omitempty"`
-}

@@ -1,7 +1,6 @@
 package httpjson
 
 import (
-	"github.com/skshohagmiah/clusterkit/http/api"
 	"github.com/skshohagmiah/clusterkit/raftstore/fsm"
 	"github.com/skshohagmiah/clusterkit/rebalance/load"
 	"github.com/skshohagmiah/clusterkit/topology"
@@ -32,9 +31,17 @@ type Status struct {
 	Workloads  []Workload  `json:"workloads,omitempty"`
 	// Hooks describes only the node that responds. Problems has the failing and slow hooks of all nodes.
 	Hooks fsm.HookStats `json:"hooks"`
-	// Load and Tables are nil while they are unknown, for example without a quorum. Load never names a key.
-	Load   *load.Summary    `json:"load,omitempty"`
-	Tables *api.TableReport `json:"tables,omitempty"`
+	// Load is nil while it is unknown, for example without a quorum. It never names a key.
+	Load *load.Summary `json:"load,omitempty"`
+	TableStatus
+}
+
+// TableStatus is the part of a Status that is about tables. It is empty without a quorum.
+type TableStatus struct {
+	// Tables is a tableapi.TableReport, or nil if the node has none.
+	Tables any `json:"tables,omitempty"`
+	// NoTables is set if the cluster has tables, but the node that responds has not. It says which node to ask.
+	NoTables string `json:"no_tables,omitempty"`
 }
 
 // Node is a node with its replicas and its Raft role, in GET /nodes and GET /status.

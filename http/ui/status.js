@@ -45,7 +45,7 @@ export function showStatus(body) {
   latest.hasQuorum = body && !latest.problems.some(p => p.kind === "no_quorum");
   load.summary = status?.load ?? null;
   load.nodes = new Map(load.summary?.nodes.map(n => [n.id, n]));
-  showReport(status?.tables);
+  showReport(status?.tables, status?.no_tables);
   drawProblems(latest.problems);
   drawWork(status, latest.hasQuorum);
   if (status) {

@@ -16,7 +16,10 @@ export const stats = {
 const rows = new Map(); // by table name. Rows are reused, so that a refresh does not take the focus away.
 
 // showReport updates stats and the list of tables. Without a report, only the names remain.
-export function showReport(report) {
+// noTables is the explanation of a node that lacks the tables of its cluster.
+export function showReport(report, noTables) {
+  $("no-tables-section").hidden = !noTables;
+  $("no-tables").textContent = noTables ?? "";
   stats.isKnown = Boolean(report);
   if (!report) {
     $("tables-note").textContent = "figures unknown";

@@ -3,7 +3,6 @@ package node
 import (
 	"context"
 	"net"
-	"net/http"
 
 	"github.com/prometheus/client_golang/prometheus"
 
@@ -17,11 +16,10 @@ type apiNode struct {
 	*Node
 	*Operator
 	ckhttp.Forwarder
-	ckhttp.BackupService
 }
 
 func newAPINode(n *Node) apiNode {
-	return apiNode{Node: n, Operator: n.Operator, Forwarder: n.Connections, BackupService: n.Stores}
+	return apiNode{Node: n, Operator: n.Operator, Forwarder: n.Connections}
 }
 
 // Topology returns the node's topology, without node states and primaries until this process has registered.
@@ -58,8 +56,3 @@ func (a apiNode) AcceptStream(conn net.Conn) { a.Connections.AcceptStream(conn) 
 
 // CollectStores implements ckhttp.Node.
 func (a apiNode) CollectStores(out chan<- prometheus.Metric) { a.Stores.collect(out) }
-
-// ServeKeys implements ckhttp.Node.
-func (a apiNode) ServeKeys(w http.ResponseWriter, r *http.Request, table string) error {
-	return a.Stores.ServeKeys(w, r, table)
-}

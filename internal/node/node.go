@@ -122,9 +122,10 @@ func New(c *config.Config) *Node {
 	n.workloads.router = n.newRouter()
 	n.handler = ckhttp.New(ckhttp.Config{
 		Node: newAPINode(n), Access: n.ports.HTTPAccess(), Names: c.HostNames(),
-		ForwardServices: c.ForwardServices, Options: c.Describe(),
+		ForwardServices: c.ForwardServices, ForwardOnly: c.ForwardOnly, Options: c.Describe(),
 		Insecure: c.SecurityRisks() != nil, Logger: n.logger, Started: time.Now(),
 	})
+	n.handler.Extend(tablehost.WithoutTables(n.handler, n.TableHost()))
 	n.events = hooks.NewLifecycle(&n.Ownership, n.logger)
 	return n
 }

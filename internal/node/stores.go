@@ -12,7 +12,6 @@ import (
 	"sync"
 	"sync/atomic"
 
-	ckhttp "github.com/skshohagmiah/clusterkit/http"
 	"github.com/skshohagmiah/clusterkit/internal/config"
 	"github.com/skshohagmiah/clusterkit/internal/tablehost"
 	"github.com/skshohagmiah/clusterkit/internal/topology"
@@ -144,43 +143,6 @@ func (s *Stores) open(startTask func(name string, f func(context.Context) error)
 		})
 	}
 	return nil
-}
-
-// Export returns the chunk of a backup that starts at cursor. The cursor is "" for the first chunk.
-func (s *Stores) Export(ctx context.Context, cursor string) (ckhttp.BackupChunk, error) {
-	if s.config.ForwardOnly { // Its program need not declare every store, so the backup could lack some.
-		return ckhttp.BackupChunk{}, fmt.Errorf("%w: node %s has ForwardOnly: back up through a node that owns "+
-			"partitions", topology.ErrInvalid, s.config.NodeID)
-	}
-	tables := s.attachedTables()
-	if tables == nil && cursor != "" {
-		return ckhttp.BackupChunk{}, errNoTablesToBackUp
-	}
-	if tables == nil {
-		return ckhttp.BackupChunk{}, nil
-	}
-	chunk := ckhttp.BackupChunk{Store: topology.TableStore}
-	err := s.call(func() (err error) {
-		chunk.Data, chunk.Next, err = tables.Export(ctx, cursor)
-		return err
-	})
-	return chunk, err
-}
-
-var errNoTablesToBackUp = fmt.Errorf("%w: this node has no tables: use a node whose program declares one",
-	topology.ErrNotFound)
-
-// Import restores one chunk of a backup.
-func (s *Stores) Import(ctx context.Context, chunk ckhttp.BackupChunk) error {
-	if chunk.Store != topology.TableStore {
-		return fmt.Errorf("%w: a chunk of the store %.130q: only %q can be restored",
-			topology.ErrInvalid, chunk.Store, topology.TableStore)
-	}
-	tables := s.attachedTables()
-	if tables == nil {
-		return errNoTablesToBackUp
-	}
-	return s.call(func() error { return tables.Import(ctx, chunk.Data) })
 }
 
 // call runs a method of the tables on behalf of a request, and logs a fault.

@@ -3,14 +3,13 @@ package node
 import (
 	"context"
 	"errors"
-	"fmt"
 	"log/slog"
 	"net"
-	"net/http"
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
 
+	ckhttp "github.com/skshohagmiah/clusterkit/http"
 	"github.com/skshohagmiah/clusterkit/internal/tablehost"
 	"github.com/skshohagmiah/clusterkit/internal/topology"
 	"github.com/skshohagmiah/clusterkit/internal/transport/pool"
@@ -132,6 +131,9 @@ func (h tableHost) HasCurrentLease() bool {
 	return m != nil && m.leases.Valid(h.Ownership.Registration())
 }
 
+// API implements tablehost.Node.
+func (h tableHost) API() *ckhttp.Handler { return h.handler }
+
 // Accepting implements tablehost.Node.
 func (h tableHost) Accepting() context.Context { return h.stop.accepting }
 
@@ -211,14 +213,6 @@ func (s *Stores) openTables() (err error) {
 	s.positions.tables = s.tableReplicas
 	s.positions.durableTables = o.Storage == topology.StorageDurable
 	return err
-}
-
-// ServeKeys passes an authorized HTTP request to the tables.
-func (s *Stores) ServeKeys(w http.ResponseWriter, r *http.Request, table string) error {
-	if tables := s.attachedTables(); tables != nil {
-		return tables.ServeKeys(w, r, table)
-	}
-	return fmt.Errorf("%w: this node's program has no tables: declare them with replica.New", topology.ErrNotFound)
 }
 
 // collect sends the metrics of the caches and the tables.

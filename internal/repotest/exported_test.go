@@ -12,7 +12,7 @@ import (
 // publicPackages are the packages that programs import, by the path that follows modulePath.
 var publicPackages = []string{
 	"", "/cache", "/client", "/clustertest", "/http/api", "/ring", "/topology",
-	"/replica", "/replica/lock", "/replica/statemachine", "/replica/statemachine/machinetest",
+	"/replica", "/replica/lock", "/replica/statemachine", "/replica/statemachine/machinetest", "/replica/tableapi",
 }
 
 func isPublic(importPath string) bool {

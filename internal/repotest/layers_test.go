@@ -47,6 +47,10 @@ var layers = []layer{
 	// Tables reach their node only through internal/tablehost. A client runs only their calls.
 	{name: "tables: services", dir: "replica/internal", avoids: components, rows: []string{
 		"service",
+	}},
+	{name: "tables: endpoints", dir: "replica/internal", rows: []string{"endpoints"}, only: "http  raftstore/fsm  " +
+		"topology  internal/topology  internal/auth/access  http/httpjson  replica/tableapi"},
+	{name: "tables: parts of the service", dir: "replica/internal", avoids: components, rows: []string{
 		"stats",
 		"scrub  machine",
 	}},
@@ -103,7 +107,7 @@ var layers = []layer{
 		"rebalance/placement  rebalance/primaries  replica/lock/internal/queue",
 		"raftstore/admission  internal/node/membership  hooks/quiesce",
 		"raftstore/fsm",
-		"internal/topology  internal/outcome  http/api",
+		"internal/topology  internal/outcome  http/api  replica/tableapi",
 		"topology  ring  ring/hashring",
 		"internal/version  internal/util/textcheck",
 	}},
@@ -112,7 +116,7 @@ var layers = []layer{
 const (
 	components = "gossip  raftstore  rebalance  hooks  http  raftstore/lease  internal/transport/peer"
 	publicAPI  = ".  cache  client  clustertest  http/api  ring  topology  " +
-		"replica  replica/lock  replica/statemachine/..."
+		"replica  replica/lock  replica/statemachine/...  replica/tableapi"
 
 	// impure has the imports that bring I/O, randomness, logging or concurrency.
 	impure = "context  crypto/rand  golang.org/x/sys/...  log/...  math/rand/...  net/...  os/...  sync/...  syscall"

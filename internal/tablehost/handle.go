@@ -7,6 +7,7 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 
+	ckhttp "github.com/skshohagmiah/clusterkit/http"
 	"github.com/skshohagmiah/clusterkit/internal/topology"
 )
 
@@ -25,6 +26,8 @@ type Node interface {
 	AttachCache(name string, open func() error, run func(context.Context) error, handOver func(context.Context)) error
 	// Service returns the attached Service, or nil.
 	Service() Service
+	// API returns the handler of the node's HTTP API, to which tables add their endpoints.
+	API() *ckhttp.Handler
 	// Accepting returns a context that ends when a stopping node begins to wait for the application's requests.
 	Accepting() context.Context
 	// Logger returns the node's logger.

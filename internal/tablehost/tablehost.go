@@ -7,18 +7,14 @@ package tablehost
 
 import (
 	"context"
-	"encoding/json"
 	"errors"
 	"log/slog"
 	"net"
-	"net/http"
 
 	"github.com/prometheus/client_golang/prometheus"
 	"go.opentelemetry.io/otel/trace"
 
 	"github.com/skshohagmiah/clusterkit/hooks/ownership"
-	"github.com/skshohagmiah/clusterkit/http/api"
-	"github.com/skshohagmiah/clusterkit/http/httpjson"
 	"github.com/skshohagmiah/clusterkit/internal/topology"
 	"github.com/skshohagmiah/clusterkit/internal/transport/pool"
 	"github.com/skshohagmiah/clusterkit/raftstore/fsm"
@@ -62,21 +58,9 @@ type Service interface {
 	// StopMachines saves and ends the state machines, at the end of a graceful stop. It gives up when ctx is done.
 	StopMachines(ctx context.Context)
 
-	// TableReport returns the response of GET /tables. The caller may modify only its Tables.
-	TableReport(ctx context.Context) (api.TableReport, error)
-	// DescribeTable returns the response of GET /tables/{table}, or topology.ErrNotFound. The caller owns it.
-	DescribeTable(ctx context.Context, name string) (api.TableDescription, error)
-	// AwaitCatalog waits until every active node has applied the committed changes of the catalog.
-	AwaitCatalog(ctx context.Context) error
-	// ServeKeys serves an authorized request for /tables/{table}/keys. After an error it has not responded.
-	ServeKeys(w http.ResponseWriter, r *http.Request, table string) error
-	// Verify checks all replicas of the cluster. It calls progress on the caller's goroutine.
-	Verify(ctx context.Context, progress func(api.VerifyReport)) (api.VerifyReport, error)
 	// MachineProblems returns the problems of the local replicas that have stopped or fail to copy a snapshot, sorted
 	// by name. An Error may have any length and content. The caller owns the result.
 	MachineProblems() []topology.ServiceProblem
-	// OperateMachine runs an authorized operation, on any node. Its errors are those of package topology.
-	OperateMachine(context.Context, httpjson.MachineOperation) error
 	// ReadyObstacle returns why the state machines keep a starting node from being ready, or "".
 	ReadyObstacle() string
 	// CheckPromotion returns topology.ErrConflict if a partition without an intact replica has only stopped state
@@ -86,12 +70,6 @@ type Service interface {
 	SplitObstacle() string
 	// Collect sends the current metrics.
 	Collect(chan<- prometheus.Metric)
-
-	// Export returns about 1 MiB of a backup of the whole cluster. The first call has an empty cursor. next is the
-	// cursor of the following chunk, or "" after the last one.
-	Export(ctx context.Context, cursor string) (chunk json.RawMessage, next string, err error)
-	// Import restores a chunk from this cluster or another one. It is idempotent.
-	Import(ctx context.Context, chunk json.RawMessage) error
 }
 
 // Replicas is the part of an open Service that takes part in moves and elections. Tables learn their roles and

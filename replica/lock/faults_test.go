@@ -14,6 +14,7 @@ import (
 	"github.com/skshohagmiah/clusterkit/internal/testutil/leasetest"
 	"github.com/skshohagmiah/clusterkit/internal/testutil/simnet"
 	"github.com/skshohagmiah/clusterkit/replica"
+	"github.com/skshohagmiah/clusterkit/replica/internal/service"
 	"github.com/skshohagmiah/clusterkit/replica/lock/internal/queue"
 	"github.com/skshohagmiah/clusterkit/replica/tablebackup"
 )
@@ -171,7 +172,7 @@ func TestToken_IncreasesThroughFailoverSplitAndRestore(t *testing.T) {
 		name = c.nameOn(3)
 		held = c.take(c.on(2), name)
 		for cursor := ""; cursor != "" || backup == nil; {
-			data, next, err := c.on(1).node.Service().Export(c.ctx, cursor)
+			data, next, err := service.Of(c.on(1).node).Export(c.ctx, cursor)
 			c.expect(err, nil)
 			chunk, err := tablebackup.Parse(data)
 			c.expect(err, nil)
@@ -216,7 +217,7 @@ func (c testCluster) restore(backup []*tablebackup.Chunk) {
 	}
 	for _, request := range append(requests, plan.Publish()) {
 		data, err := json.Marshal(request)
-		c.expect(errors.Join(err, c.on(1).node.Service().Import(c.ctx, data)), nil)
+		c.expect(errors.Join(err, service.Of(c.on(1).node).Import(c.ctx, data)), nil)
 	}
 }
 

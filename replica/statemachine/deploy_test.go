@@ -56,7 +56,7 @@ func TestRollback_CannotDiscardWhatTheNewerBuildHasAcknowledged(t *testing.T) {
 			t.Errorf("got %v, want ErrStopped without an offer to discard", err)
 		}
 		p := must(c.Node(0).GetPartition("alice"))
-		c.wantConflict(c.Node(0).Admin().SkipCommand(t.Context(), machineName, p.ID, index, true), "command")
+		c.wantConflict(replica.AdminOf(c.Node(0)).SkipCommand(t.Context(), machineName, p.ID, index, true), "command")
 
 		isRolledBack.Store(false)
 		c.Restart(0, 1, 2)

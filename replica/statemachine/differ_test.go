@@ -12,10 +12,10 @@ import (
 	"time"
 
 	"github.com/skshohagmiah/clusterkit"
-	"github.com/skshohagmiah/clusterkit/http/api"
 	"github.com/skshohagmiah/clusterkit/internal/topology"
 	"github.com/skshohagmiah/clusterkit/replica"
 	"github.com/skshohagmiah/clusterkit/replica/statemachine"
+	"github.com/skshohagmiah/clusterkit/replica/tableapi"
 )
 
 // doubleOn makes some nodes apply each amount twice.
@@ -29,10 +29,10 @@ func (c *cluster) doubleOn(nodes ...int) {
 }
 
 func (c *cluster) repairFrom(node int) error {
-	return c.Node(c.anyNode()).Admin().RepairMachine(c.t.Context(), machineName, "", nodeID(node))
+	return replica.AdminOf(c.Node(c.anyNode())).RepairMachine(c.t.Context(), machineName, "", nodeID(node))
 }
 
-func (c *cluster) verifyFindings() []api.Finding {
+func (c *cluster) verifyFindings() []tableapi.Finding {
 	return must(replica.Verify(c.t.Context(), c.Node(0), nil)).Findings
 }
 
@@ -161,7 +161,7 @@ func TestVerify_ReplacesAStateWhoseChecksumFails(t *testing.T) {
 			m.Totals["bad page"] = 1
 			return nil
 		}))
-		if f := c.verifyFindings(); len(f) != 1 || f[0].Kind != api.FindingDamaged || !f[0].Repaired {
+		if f := c.verifyFindings(); len(f) != 1 || f[0].Kind != tableapi.FindingDamaged || !f[0].Repaired {
 			t.Errorf("got %+v, want one repaired damage", f)
 		}
 		c.check()
@@ -184,7 +184,7 @@ func TestDiffer_ARollbackRecoversAStateThatOnlyTheBuildCouldNotRead(t *testing.T
 		c.add(0, "alice", 1)
 		c.check()
 		isFaulty.Store(true)
-		if f := c.verifyFindings(); len(f) != 1 || f[0].Kind != api.FindingDamaged || f[0].Repaired {
+		if f := c.verifyFindings(); len(f) != 1 || f[0].Kind != tableapi.FindingDamaged || f[0].Repaired {
 			t.Fatalf("got %+v, want one damage that is not repaired", f)
 		}
 		c.awaitProblems(topology.ProblemMachineDiffers, 1)
@@ -222,7 +222,7 @@ func TestVerify_ComparesOnePartitionAtATimeWhileCommandsContinue(t *testing.T) {
 		c.onSave(func(string) error { time.Sleep(500 * time.Millisecond); return nil })
 		isSlow.Store(true)
 		defer isSlow.Store(false)
-		findings := make(chan []api.Finding, 1)
+		findings := make(chan []tableapi.Finding, 1)
 		time.AfterFunc(time.Second, func() { findings <- c.verifyFindings() })
 		for len(findings) == 0 {
 			started := time.Now()

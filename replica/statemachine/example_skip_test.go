@@ -8,6 +8,7 @@ import (
 	"os"
 
 	"github.com/skshohagmiah/clusterkit"
+	"github.com/skshohagmiah/clusterkit/replica"
 	"github.com/skshohagmiah/clusterkit/replica/statemachine"
 )
 
@@ -41,12 +42,12 @@ func Example_skipCommand() {
 	_, err = ledgers.Propose(ctx, "alice", Deposit{Amount: 13})
 	fmt.Println("stopped:", errors.Is(err, statemachine.ErrStopped))
 
-	description, err := node.Admin().DescribeTable(ctx, "ledger")
+	description, err := replica.AdminOf(node).DescribeTable(ctx, "ledger")
 	exitOnError(err)
 	for _, r := range description.Replicas {
 		if r.Primary && r.FailedCommand != 0 {
 			partition := node.Snapshot().Partitions[r.Partition]
-			exitOnError(node.Admin().SkipCommand(ctx, "ledger", partition.ID, r.FailedCommand, false))
+			exitOnError(replica.AdminOf(node).SkipCommand(ctx, "ledger", partition.ID, r.FailedCommand, false))
 		}
 	}
 	fmt.Println(ledgers.Propose(ctx, "alice", Deposit{Amount: 100}))

@@ -17,6 +17,7 @@ import (
 	"sync/atomic"
 
 	"github.com/skshohagmiah/clusterkit"
+	"github.com/skshohagmiah/clusterkit/replica"
 	"github.com/skshohagmiah/clusterkit/replica/statemachine"
 )
 
@@ -153,7 +154,7 @@ func Example_repair() {
 	exitOnError(err)
 
 	// Without a partition, the call repairs those that differ.
-	fmt.Println(node.Admin().RepairMachine(ctx, "ledger", "", "node-1"))
+	fmt.Println(replica.AdminOf(node).RepairMachine(ctx, "ledger", "", "node-1"))
 	// Output: <nil>
 }
 

@@ -113,7 +113,8 @@ func TestSetAside_StaysInHealthAfterARestore(t *testing.T) {
 	runCustom(t, 2, 2, inMemory.with(), func(t *testing.T, c *cluster) {
 		c.add(0, "alice", 1)
 		b := c.backUp()
-		c.succeed(c.Node(0).Admin().RepairMachine(t.Context(), machineName, c.partitionOf("alice").ID, nodeID(1)))
+		admin := replica.AdminOf(c.Node(0))
+		c.succeed(admin.RepairMachine(t.Context(), machineName, c.partitionOf("alice").ID, nodeID(1)))
 		c.restore(b, overwrite)
 		c.stopAndStart(func() {})
 		c.await("the new process warns", func() bool {

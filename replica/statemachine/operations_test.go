@@ -18,7 +18,6 @@ import (
 	"github.com/skshohagmiah/clusterkit"
 	"github.com/skshohagmiah/clusterkit/client"
 	"github.com/skshohagmiah/clusterkit/clustertest"
-	"github.com/skshohagmiah/clusterkit/http/api"
 	"github.com/skshohagmiah/clusterkit/internal/tablehost"
 	"github.com/skshohagmiah/clusterkit/internal/testutil/bubble"
 	"github.com/skshohagmiah/clusterkit/replica"
@@ -26,6 +25,7 @@ import (
 	"github.com/skshohagmiah/clusterkit/replica/internal/protocol"
 	"github.com/skshohagmiah/clusterkit/replica/internal/rawtable"
 	"github.com/skshohagmiah/clusterkit/replica/statemachine"
+	"github.com/skshohagmiah/clusterkit/replica/tableapi"
 	"github.com/skshohagmiah/clusterkit/topology"
 )
 
@@ -300,8 +300,9 @@ func TestVerify_FindsAnApplyThatIsNotDeterministic(t *testing.T) {
 		if len(findings) != 1 {
 			t.Fatalf("got %+v, want one finding", findings)
 		}
-		want := api.Finding{
-			Kind: api.FindingDiverged, Partition: c.partitionOf(key).Index, Node: nodeID(victim), Machine: machineName,
+		want := tableapi.Finding{
+			Kind: tableapi.FindingDiverged, Partition: c.partitionOf(key).Index,
+			Node: nodeID(victim), Machine: machineName,
 			Detail: findings[0].Detail,
 		}
 		if findings[0] != want {
@@ -311,7 +312,7 @@ func TestVerify_FindsAnApplyThatIsNotDeterministic(t *testing.T) {
 		// Follow the advice.
 		c.beforeApply.Store(nil)
 		advice := regexp.MustCompile(`machine repair (\S+) (\S+) --from (\S+)"`).FindStringSubmatch(want.Detail)
-		c.succeed(c.Node(0).Admin().RepairMachine(t.Context(), advice[1], advice[2], advice[3]))
+		c.succeed(replica.AdminOf(c.Node(0)).RepairMachine(t.Context(), advice[1], advice[2], advice[3]))
 		c.check()
 		wantEqualReplicas()
 	})
@@ -333,8 +334,8 @@ func TestVerify_ComparesMachinesForAnOperator(t *testing.T) {
 	})
 }
 
-func (c *cluster) describe() api.TableDescription {
-	return must(c.Node(0).Admin().DescribeTable(c.t.Context(), machineName))
+func (c *cluster) describe() tableapi.TableDescription {
+	return must(replica.AdminOf(c.Node(0)).DescribeTable(c.t.Context(), machineName))
 }
 
 func TestVerify_ComparesMachinesForAnOperatorWithAToken(t *testing.T) {
@@ -359,8 +360,9 @@ func TestCatalog_DescribesAMachine(t *testing.T) {
 		c := newClusterWithRoles(t)
 		stop := c.startLoad(0)
 		c.await("the catalog has the figures", func() bool {
-			listed := must(c.Node(1).Admin().Tables(t.Context()))[0]
-			return listed.Kind == api.KindStateMachine && listed.Keys == 0 && listed.Bytes > 0 && listed.LogBytes > 0 &&
+			listed := must(replica.AdminOf(c.Node(1)).Tables(t.Context()))[0]
+			return listed.Kind == tableapi.KindStateMachine && listed.Keys == 0 &&
+				listed.Bytes > 0 && listed.LogBytes > 0 &&
 				listed.WritesPerSecond > 0
 		})
 		stop()
@@ -384,7 +386,7 @@ func TestCatalog_DescribesAMachine(t *testing.T) {
 				t.Errorf("keys%s: got %d %s", query, status, body)
 			}
 		}
-		err := c.Node(0).Admin().AlterTable(t.Context(), machineName, clusterkit.TableChange{TTL: new(time.Hour)})
+		err := replica.AdminOf(c.Node(0)).AlterTable(t.Context(), machineName, replica.TableChange{TTL: new(time.Hour)})
 		if !errors.Is(err, clusterkit.ErrInvalid) || !strings.Contains(err.Error(), "is a state machine") {
 			t.Errorf("a TTL for a machine: got %v", err)
 		}
@@ -404,7 +406,7 @@ func TestCatalog_ShowsTheProgressOfASnapshot(t *testing.T) {
 		}))
 		c.Delay(2, 20*time.Millisecond) // It delays the acknowledgments, which pace the copy.
 		c.Restart(2)
-		var progress *api.CopyStats
+		var progress *tableapi.CopyStats
 		c.await("a snapshot is on its way", func() bool {
 			progress = c.describe().Replicas[2].Copy
 			return progress != nil && progress.BytesLeft < progress.Bytes
@@ -423,7 +425,7 @@ func TestDrop_DeletesTheDirectoriesAndFreesTheName(t *testing.T) {
 	forEachKind(t, func(t *testing.T, k kind) {
 		c := newCluster(t, k, 3, smallLog)
 		c.addToAll(20)
-		drop := func() error { return c.Node(0).Admin().DropTable(t.Context(), machineName) }
+		drop := func() error { return replica.AdminOf(c.Node(0)).DropTable(t.Context(), machineName) }
 		if err := drop(); !errors.Is(err, clusterkit.ErrConflict) {
 			t.Fatalf("the drop of a declared machine returned %v, want ErrConflict", err)
 		}

@@ -189,7 +189,7 @@ func TestQuery_GetsAnAnswerFromAMigration(t *testing.T) {
 				}
 			})
 		})
-		must(0, c.Node(0).Admin().AlterTable(ctx, machineName, clusterkit.TableChange{Version: new(2)}))
+		must(0, replica.AdminOf(c.Node(0)).AlterTable(ctx, machineName, replica.TableChange{Version: new(2)}))
 		waiter.Wait()
 		for i := range keyCount { // No Migrate may outlast the test.
 			must(c.on(0).Ask(ctx, keyName(i), totalQuestion{}))

@@ -6,6 +6,7 @@ import (
 
 	"github.com/skshohagmiah/clusterkit"
 	"github.com/skshohagmiah/clusterkit/internal/topology"
+	"github.com/skshohagmiah/clusterkit/replica"
 	"github.com/skshohagmiah/clusterkit/replica/statemachine"
 	"github.com/skshohagmiah/clusterkit/replica/tablebackup"
 )
@@ -23,9 +24,9 @@ func TestDiffer_RefusesAnUpgradeAndASplit(t *testing.T) {
 		r.wantDeployed(binary{id: 5, options: []statemachine.Option{statemachine.WithVersion(2)}}, 0, 1)
 		r.check()
 		r.diverge()
-		admin, upgrade := r.Node(0).Admin(), clusterkit.TableChange{Version: new(2)}
+		admin, upgrade := replica.AdminOf(r.Node(0)), replica.TableChange{Version: new(2)}
 		wantRefusal(t, admin.AlterTable(t.Context(), machineName, upgrade), clusterkit.ErrConflict, "differs")
-		wantRefusal(t, admin.SplitPartitions(t.Context(), 2), clusterkit.ErrConflict, "differs")
+		wantRefusal(t, r.Node(0).Admin().SplitPartitions(t.Context(), 2), clusterkit.ErrConflict, "differs")
 	})
 }
 

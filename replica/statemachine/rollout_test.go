@@ -14,6 +14,7 @@ import (
 	"github.com/skshohagmiah/clusterkit"
 	"github.com/skshohagmiah/clusterkit/internal/tablehost"
 	"github.com/skshohagmiah/clusterkit/internal/topology"
+	"github.com/skshohagmiah/clusterkit/replica"
 	"github.com/skshohagmiah/clusterkit/replica/internal/service"
 	"github.com/skshohagmiah/clusterkit/replica/statemachine"
 )
@@ -315,7 +316,7 @@ func TestRestart_WithTheSameBinaryComparesNothing(t *testing.T) {
 func TestUpgrade_ComparesTheMigratedStates(t *testing.T) {
 	runRollouts(t, []int{3}, func(t *testing.T, r *rollout) {
 		r.wantDeployed(binary{id: 5, options: []statemachine.Option{statemachine.WithVersion(2)}}, 0, 1, 2)
-		r.succeed(r.Node(0).Admin().AlterTable(t.Context(), machineName, clusterkit.TableChange{Version: new(2)}))
+		r.succeed(replica.AdminOf(r.Node(0)).AlterTable(t.Context(), machineName, replica.TableChange{Version: new(2)}))
 		r.awaitReported(topology.ProblemMachineStopped, 2)
 	})
 }

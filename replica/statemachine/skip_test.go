@@ -11,6 +11,7 @@ import (
 
 	"github.com/skshohagmiah/clusterkit"
 	"github.com/skshohagmiah/clusterkit/internal/tablehost"
+	"github.com/skshohagmiah/clusterkit/replica"
 	"github.com/skshohagmiah/clusterkit/replica/internal/machine"
 	"github.com/skshohagmiah/clusterkit/replica/statemachine"
 	"github.com/skshohagmiah/clusterkit/replica/tablebackup"
@@ -37,7 +38,7 @@ func (c *cluster) stoppedAt(key string) (index uint64) {
 func (c *cluster) skipAt(key string, index uint64, acceptLoss bool) (err error) {
 	c.t.Helper()
 	c.await("the skip is decided", func() bool {
-		admin := c.Node(c.anyNode()).Admin()
+		admin := replica.AdminOf(c.Node(c.anyNode()))
 		err = admin.SkipCommand(c.t.Context(), machineName, c.partitionOf(key).ID, index, acceptLoss)
 		return !errors.Is(err, clusterkit.ErrUnavailable) && !errors.Is(err, clusterkit.ErrUnknown)
 	})
@@ -195,7 +196,7 @@ func TestSkip_ThatCannotCommitLetsAFixedBuildApplyTheCommand(t *testing.T) {
 		c.succeed(admin.Configure(t.Context(), clusterkit.Settings{MinInSyncReplicas: 3}))
 		c.Kill(absent)
 		c.await("the replica has left", func() bool { return !c.isInSync(absent, "alice") })
-		err := admin.SkipCommand(t.Context(), machineName, "partition-0", index, true)
+		err := replica.AdminOf(c.Node(primary)).SkipCommand(t.Context(), machineName, "partition-0", index, true)
 		if !errors.Is(err, clusterkit.ErrUnavailable) {
 			t.Fatalf("got %v, want ErrUnavailable", err)
 		}

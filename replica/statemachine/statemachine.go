@@ -193,12 +193,12 @@ func collectProposeOptions(o rawtable.WriteOptions, options []ProposeOption) raw
 // but those calls do. They fail with replica.ErrUnavailable if it takes longer than their timeout.
 //
 // The error is clusterkit.ErrConflict if a node does not support the version, even one that is down, if a disk has no
-// room to copy a partition, or if the machine has a higher version. See clusterkit.Admin.AlterTable for the others.
+// room to copy a partition, or if the machine has a higher version. See replica.Admin.AlterTable for the others.
 func (s *Set[M, C, R]) Upgrade(ctx context.Context) error {
 	if err := s.raw.Err(); err != nil {
 		return err
 	}
-	return s.node.Admin().AlterTable(ctx, s.raw.Name(), clusterkit.TableChange{Version: &s.version})
+	return replica.AdminOf(s.node).AlterTable(ctx, s.raw.Name(), replica.TableChange{Version: &s.version})
 }
 
 // KeyIn returns a key that belongs to a partition, for a command or a read that concerns that one partition. A job of

@@ -112,7 +112,8 @@ func (c *versionedCluster) deployVersion(build int, nodes ...int) {
 }
 
 func (c *versionedCluster) upgrade(version int) error {
-	return c.Node(c.anyNode()).Admin().AlterTable(c.t.Context(), machineName, clusterkit.TableChange{Version: &version})
+	admin := replica.AdminOf(c.Node(c.anyNode()))
+	return admin.AlterTable(c.t.Context(), machineName, replica.TableChange{Version: &version})
 }
 
 // checkVersion reads the version of all partitions immediately, and then checks the cluster.

@@ -94,7 +94,7 @@ func (b *bulk) remove() {
 	b.t.check("scenario", errors.Join(err, b.client.Close()))
 }
 
-// finding is an entry of the response to POST /verify. Earlier commits lack api.Finding.
+// finding is an entry of the response to POST /verify. Earlier commits lack tableapi.Finding.
 type finding struct {
 	Kind, Node, Detail string
 	Partition          int

@@ -38,8 +38,7 @@ func Of(t *topology.Topology, seen Observations) public.Health {
 		downNodes(t), suspendedNodes(t), recovering(seen), serviceProblems(t, seen),
 		Offline(t), missingReplicas(t), unreliableData(t), faultyReplicas(t), noRoom(t), lowSpace(t),
 		unfinishedRestore(t), paused(t), onlyForwards(t), fewVoters(t),
-		slowStorage(t, seen.Tables), missingReports(t, seen.Measurements), conflicts(seen.Conflicts),
-		unevenLoad(seen.Load),
+		seen.TableWarnings, conflicts(seen.Conflicts), unevenLoad(seen.Load),
 	)
 	linkIncidents(t, seen, health.Problems)
 	return health

@@ -1,12 +1,10 @@
 package health
 
 import (
-	"errors"
 	"slices"
 	"strings"
 	"testing"
 
-	"github.com/skshohagmiah/clusterkit/http/api"
 	"github.com/skshohagmiah/clusterkit/internal/topology"
 	"github.com/skshohagmiah/clusterkit/rebalance/load"
 	public "github.com/skshohagmiah/clusterkit/topology"
@@ -40,8 +38,6 @@ func (c *cluster) crashFollower() {
 }
 
 func (c *cluster) forwardOnly() { c.a.ForwardOnly, c.b.ForwardOnly, c.c.ForwardOnly = true, true, true }
-
-func (c *cluster) report(nodes ...api.NodeStats) { c.seen.Tables = &api.TableReport{Nodes: nodes} }
 
 func (c *cluster) differOnFollower() {
 	c.b.Problems = []topology.ServiceProblem{{Kind: public.ProblemMachineDiffers, Node: "b", Machine: "ledger"}}
@@ -114,7 +110,6 @@ var healthCases = []struct {
 	{"degraded suspended@b", "disk full", func(c *cluster) {
 		c.b.Impairment = topology.ImpairmentDiskFull
 		c.b.Suspension = topology.SuspensionFor(c.b.Impairment)
-		c.report(api.NodeStats{ID: "b", Full: true})
 	}},
 	{"healthy suspended@b", "(lagging)", func(c *cluster) {
 		c.b.Suspension = topology.Suspension{Phase: topology.PhaseWaiting, Reason: topology.SuspendedLagging}
@@ -154,14 +149,9 @@ var healthCases = []struct {
 	{"healthy uneven_load@a", "a has 2.00x its share", func(c *cluster) {
 		c.seen.Load = &load.Summary{Limit: &load.Limit{Cause: load.CausePaused, Node: "a", ShareRatio: 2}}
 	}},
-	{"healthy slow@b storage_full@c", "writes on b wait", func(c *cluster) {
-		stalled := api.NodeStats{ID: "b", Stalled: true}
-		c.report(api.NodeStats{ID: "a"}, stalled, api.NodeStats{ID: "c", Full: true})
+	{"healthy slow@b", "writes on b wait", func(c *cluster) {
+		c.seen.TableWarnings = warning(public.ProblemSlow, "b", "writes on b wait", "reduce the writes")
 	}},
-	{"healthy not_reporting@b", "timeout", func(c *cluster) {
-		c.seen.Tables = &api.TableReport{Unreachable: []api.MissingNode{{ID: "b", Error: "timeout"}, {ID: "removed"}}}
-	}},
-	{"healthy not_reporting", "stopped", func(c *cluster) { c.seen.TablesErr = errors.New("stopped") }},
 }
 
 func TestOf_FindsEachProblem(t *testing.T) {

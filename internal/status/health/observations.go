@@ -5,8 +5,6 @@ import (
 	"fmt"
 	"strings"
 
-	"github.com/skshohagmiah/clusterkit/http/api"
-	"github.com/skshohagmiah/clusterkit/internal/topology"
 	"github.com/skshohagmiah/clusterkit/rebalance/load"
 	public "github.com/skshohagmiah/clusterkit/topology"
 )
@@ -33,9 +31,8 @@ type Observations struct {
 type Measurements struct {
 	// Load is the leader's summary, or nil. If it names a busy key, so does the problem.
 	Load *load.Summary
-	// Tables has the reports of the nodes. It is nil if they were not requested, or if that failed with TablesErr.
-	Tables    *api.TableReport
-	TablesErr error
+	// TableWarnings has what the tables have found in the reports of the nodes.
+	TableWarnings []public.Problem
 	// Conflicts has the placement rules that cannot be satisfied, each as "condition: fix".
 	Conflicts []string
 }
@@ -64,45 +61,6 @@ func conflicts(texts []string) (problems []public.Problem) {
 		message, advice, _ := strings.Cut(text, ": ")
 		advice = cmp.Or(advice, "check the zones and the weights of the nodes")
 		problems = append(problems, warning(public.ProblemPlacement, "", message, advice)...)
-	}
-	return problems
-}
-
-// slowStorage reports the nodes that refuse or delay writes, unless suspendedNodes already does.
-func slowStorage(t *topology.Topology, report *api.TableReport) (problems []public.Problem) {
-	if report == nil {
-		return nil
-	}
-	for _, n := range report.Nodes {
-		switch record := t.Node(n.ID); {
-		case record == nil || record.Impaired():
-		case n.Full:
-			problems = append(problems, warning(public.ProblemStorageFull, n.ID,
-				n.ID+" is full, so it refuses writes that add data", "add space, or delete data")...)
-		case record.IsUnfit():
-		case n.Stalled:
-			problems = append(problems, warning(public.ProblemSlow, n.ID,
-				"writes on "+n.ID+" wait for the storage to flush or compact its files",
-				"reduce the writes, or give it a faster disk")...)
-		}
-	}
-	return problems
-}
-
-// missingReports warns of active nodes whose figures are missing.
-func missingReports(t *topology.Topology, m Measurements) (problems []public.Problem) {
-	if m.TablesErr != nil {
-		return warning(public.ProblemNotReporting, "",
-			fmt.Sprintf("the sizes and the progress of copies are unknown (%v)", m.TablesErr), "ask another node")
-	}
-	if m.Tables == nil {
-		return nil
-	}
-	for _, n := range m.Tables.Unreachable {
-		if t.Active(n.ID) {
-			problems = append(problems, warning(public.ProblemNotReporting, n.ID,
-				"the figures of the tables do not include "+n.ID+" ("+n.Error+")", "if this lasts, see its log")...)
-		}
 	}
 	return problems
 }

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/skshohagmiah/clusterkit"
+	"github.com/skshohagmiah/clusterkit/replica"
 	"github.com/skshohagmiah/clusterkit/replica/lock"
 	"github.com/skshohagmiah/clusterkit/replica/tablebackup"
 	"github.com/skshohagmiah/clusterkit/topology"
@@ -273,7 +274,7 @@ func changeReplicationFactor(w *world) {
 func alter(w *world) {
 	for _, ttl := range []time.Duration{24 * time.Hour, 0} {
 		w.operate(fmt.Sprint("table alter entries --ttl ", ttl), func() error {
-			return w.admin().AlterTable(w.within(operationLimit), "entries", clusterkit.TableChange{TTL: &ttl})
+			return w.tableAdmin().AlterTable(w.within(operationLimit), "entries", replica.TableChange{TTL: &ttl})
 		})
 		for _, i := range w.cluster.Running() {
 			key := w.load.newKey()
@@ -317,7 +318,7 @@ func drop(w *world) {
 
 func (w *world) dropExtra() {
 	w.t.Helper()
-	w.operate("table drop extra", func() error { return w.admin().DropTable(w.within(operationLimit), "extra") })
+	w.operate("table drop extra", func() error { return w.tableAdmin().DropTable(w.within(operationLimit), "extra") })
 }
 
 // restore brings back a table that was emptied by mistake. The table under load and the locks must not notice.

@@ -20,6 +20,7 @@ import (
 
 	"github.com/skshohagmiah/clusterkit"
 	"github.com/skshohagmiah/clusterkit/clustertest"
+	"github.com/skshohagmiah/clusterkit/replica"
 )
 
 const (
@@ -183,6 +184,8 @@ func (w *world) anyNode() int {
 }
 
 func (w *world) admin() clusterkit.Admin { return w.cluster.Node(w.anyNode()).Admin() }
+
+func (w *world) tableAdmin() replica.Admin { return replica.AdminOf(w.cluster.Node(w.anyNode())) }
 
 // leader returns the Raft leader.
 func (w *world) leader() int {

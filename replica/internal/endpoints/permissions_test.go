@@ -50,8 +50,8 @@ func declareCarts(node *clusterkit.ClusterKit) *replica.Table[string] {
 
 // send serves a request such as "GET /tables/{table}". header alternates names and values.
 func send(h http.Handler, caller, request, body string, header ...string) *httptest.ResponseRecorder {
-	request = strings.NewReplacer("{table}/keys", "carts/keys?key=a/1", "{table}", "carts", "{id}", "x").Replace(request)
-	method, target, _ := strings.Cut(request, " ")
+	wildcards := strings.NewReplacer("{table}/keys", "carts/keys?key=a/1", "{table}", "carts", "{id}", "x")
+	method, target, _ := strings.Cut(wildcards.Replace(request), " ")
 	ctx, cancel := context.WithTimeout(context.Background(), 5*time.Second) // It ends the stream of /events.
 	defer cancel()
 	r := httptest.NewRequestWithContext(ctx, method, "http://localhost"+target, strings.NewReader(body))

@@ -8,10 +8,10 @@ import (
 	"slices"
 	"time"
 
-	"github.com/skshohagmiah/clusterkit/http/api"
 	"github.com/skshohagmiah/clusterkit/internal/topology"
 	"github.com/skshohagmiah/clusterkit/internal/util/wakeup"
 	"github.com/skshohagmiah/clusterkit/replica/internal/machine/verdict"
+	"github.com/skshohagmiah/clusterkit/replica/tableapi"
 )
 
 const (
@@ -24,7 +24,7 @@ var errNoRunningReplica = errors.New("no running replica has a complete copy")
 
 // Compare compares the replicas of every machine in one partition, for "clusterkit verify". It also returns the names
 // of the machines that offer no checksum. Any node may call it, once it has authorized the client of ctx.
-func (m *Manager) Compare(ctx context.Context, partition int) (findings []api.Finding, uncompared []string) {
+func (m *Manager) Compare(ctx context.Context, partition int) (findings []tableapi.Finding, uncompared []string) {
 	t := m.host.Topology()
 	for _, record := range t.Tables {
 		if !record.Options.StateMachine {
@@ -44,7 +44,7 @@ func (m *Manager) Compare(ctx context.Context, partition int) (findings []api.Fi
 
 func (m *Manager) compareWithRetries(
 	ctx context.Context, record *topology.Table, partition int,
-) (findings []api.Finding, isSupported bool) {
+) (findings []tableapi.Finding, isSupported bool) {
 	if t := m.host.Topology(); !slices.ContainsFunc(t.DeclaringNodes(record.Name), t.Active) {
 		return nil, false
 	}
@@ -57,7 +57,7 @@ func (m *Manager) compareWithRetries(
 		findings, isSupported = verdict.Findings(answers, t.Partitions[partition].ID, record.Name)
 		if len(answers) == 0 {
 			cause := cmp.Or(err, errNoRunningReplica)
-			findings = []api.Finding{{Kind: api.FindingUnchecked, Detail: "cannot compare: " + cause.Error()}}
+			findings = []tableapi.Finding{{Kind: tableapi.FindingUnchecked, Detail: "cannot compare: " + cause.Error()}}
 		}
 		isComplete := len(answers) > 0 && !slices.ContainsFunc(slices.Collect(maps.Values(answers)), mayImprove)
 		isFinal := isComplete || attempt == compareAttempts

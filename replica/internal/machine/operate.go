@@ -5,13 +5,13 @@ import (
 	"context"
 	"fmt"
 
-	"github.com/skshohagmiah/clusterkit/http/httpjson"
 	"github.com/skshohagmiah/clusterkit/internal/topology"
 	"github.com/skshohagmiah/clusterkit/raftstore/fsm"
+	"github.com/skshohagmiah/clusterkit/replica/tableapi"
 )
 
-// Operate implements tablehost.Service.OperateMachine. ctx may have no deadline.
-func (m *Manager) Operate(ctx context.Context, operation httpjson.MachineOperation) error {
+// Operate runs an authorized operation, on any node. ctx may have no deadline.
+func (m *Manager) Operate(ctx context.Context, operation tableapi.MachineOperation) error {
 	t := m.host.Topology()
 	record := t.Table(operation.Machine)
 	if record == nil || !record.Options.StateMachine {
@@ -19,7 +19,7 @@ func (m *Manager) Operate(ctx context.Context, operation httpjson.MachineOperati
 			topology.ErrNotFound, operation.Machine)
 	}
 	switch operation.Action {
-	case httpjson.MachineSkip:
+	case tableapi.MachineSkip:
 		p, err := t.FindPartition(operation.Partition)
 		if err != nil {
 			return err
@@ -27,7 +27,7 @@ func (m *Manager) Operate(ctx context.Context, operation httpjson.MachineOperati
 		request := newRequest(requestSkip, record, p.Index, operation.Index)
 		request.AcceptLoss = operation.AcceptLoss
 		return m.askPrimary(ctx, p, request)
-	case httpjson.MachineRepair:
+	case tableapi.MachineRepair:
 		return m.repair(ctx, record, operation.Partition, operation.From)
 	default:
 		return fmt.Errorf("%w: unknown operation %q", topology.ErrInvalid, operation.Action)

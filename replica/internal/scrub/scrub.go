@@ -21,7 +21,6 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/skshohagmiah/clusterkit/http/api"
 	"github.com/skshohagmiah/clusterkit/internal/tablehost"
 	"github.com/skshohagmiah/clusterkit/internal/topology"
 	"github.com/skshohagmiah/clusterkit/internal/util/fsutil"
@@ -29,6 +28,7 @@ import (
 	"github.com/skshohagmiah/clusterkit/internal/util/wakeup"
 	"github.com/skshohagmiah/clusterkit/replica/internal/scrub/schedule"
 	"github.com/skshohagmiah/clusterkit/replica/internal/server"
+	"github.com/skshohagmiah/clusterkit/replica/tableapi"
 )
 
 const (
@@ -53,7 +53,7 @@ type Config struct {
 	ProgressFile string
 	// CompareMachines compares the state machines of a partition, and also returns the names of those that offer no
 	// checksum. Only Verify calls it, because a machine applies no command while it computes one.
-	CompareMachines func(ctx context.Context, partition int) (findings []api.Finding, uncompared []string)
+	CompareMachines func(ctx context.Context, partition int) (findings []tableapi.Finding, uncompared []string)
 }
 
 // Scrubber checks the replicas of one node. Its methods may be called concurrently.

@@ -8,7 +8,6 @@ import (
 
 	"golang.org/x/time/rate"
 
-	"github.com/skshohagmiah/clusterkit/http/api"
 	"github.com/skshohagmiah/clusterkit/internal/topology"
 	"github.com/skshohagmiah/clusterkit/internal/util/wakeup"
 	"github.com/skshohagmiah/clusterkit/raftstore/fsm"
@@ -16,6 +15,7 @@ import (
 	"github.com/skshohagmiah/clusterkit/replica/internal/kv"
 	"github.com/skshohagmiah/clusterkit/replica/internal/replication/compare"
 	"github.com/skshohagmiah/clusterkit/replica/internal/scrub/schedule"
+	"github.com/skshohagmiah/clusterkit/replica/tableapi"
 )
 
 const (
@@ -59,8 +59,8 @@ type update struct {
 	// Bytes were read since the previous update.
 	Bytes int `json:"bytes,omitempty"`
 	// Task, if set, is where another attempt can continue.
-	Task    *schedule.Task `json:"task,omitempty"`
-	Finding *api.Finding   `json:"finding,omitempty"`
+	Task    *schedule.Task    `json:"task,omitempty"`
+	Finding *tableapi.Finding `json:"finding,omitempty"`
 	// Done marks the last update on a stream. Error is then set unless the task has finished.
 	Done  bool   `json:"done,omitempty"`
 	Error string `json:"error,omitempty"`
@@ -115,8 +115,9 @@ func (a *attempt) advance(next []byte) error {
 	return a.send(update{Task: &a.task})
 }
 
-func (a *attempt) report(kind api.FindingKind, node, detail string) error {
-	return a.send(update{Finding: &api.Finding{Kind: kind, Partition: a.task.Partition, Node: node, Detail: detail}})
+func (a *attempt) report(kind tableapi.FindingKind, node, detail string) error {
+	finding := tableapi.Finding{Kind: kind, Partition: a.task.Partition, Node: node, Detail: detail}
+	return a.send(update{Finding: &finding})
 }
 
 // read verifies the local replica on disk.
@@ -148,7 +149,7 @@ func (a *attempt) readPiece(ctx context.Context, piece kv.Span) error {
 	}
 	// The engine must know before the next comparison, which may read an intact copy from the block cache.
 	a.config.Server.Inspect(func(e *engine.Engine) { e.Replication.Repairs().ReportDamage(damage.Span) })
-	return a.report(api.FindingDamaged, a.config.Host.ID(), "the file "+damage.File+" has unreadable data")
+	return a.report(tableapi.FindingDamaged, a.config.Host.ID(), "the file "+damage.File+" has unreadable data")
 }
 
 // compare compares the replicas range by range, and keeps topology.Partition.Mismatch current.
@@ -214,7 +215,7 @@ func (a *attempt) confirmRepair(ctx context.Context, outvoted []string) (*compar
 	for _, node := range outvoted {
 		a.config.Logger.Error("a replica differs from the majority and copies the range again; check the memory and "+
 			"the disk of its node", "partition", a.task.Partition, "node", node)
-		if err := a.report(api.FindingOutvoted, node, "the data differs from that of the majority"); err != nil {
+		if err := a.report(tableapi.FindingOutvoted, node, "the data differs from that of the majority"); err != nil {
 			return nil, err
 		}
 	}
@@ -235,7 +236,7 @@ func (a *attempt) reportMismatch(ctx context.Context, checksums string) error {
 		a.config.Logger.Error(mismatchDetail, "partition", a.task.Partition, "checksums", checksums)
 	}
 	detail := mismatchDetail + " (" + checksums + ")"
-	return errors.Join(a.report(api.FindingMismatch, "", detail), a.markMismatch(ctx, true))
+	return errors.Join(a.report(tableapi.FindingMismatch, "", detail), a.markMismatch(ctx, true))
 }
 
 func (a *attempt) markMismatch(ctx context.Context, mismatch bool) error {

@@ -10,11 +10,11 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/skshohagmiah/clusterkit/http/api"
 	"github.com/skshohagmiah/clusterkit/internal/tablehost"
 	"github.com/skshohagmiah/clusterkit/internal/topology"
 	"github.com/skshohagmiah/clusterkit/internal/util/wakeup"
 	"github.com/skshohagmiah/clusterkit/replica/internal/scrub/schedule"
+	"github.com/skshohagmiah/clusterkit/replica/tableapi"
 )
 
 const (
@@ -36,17 +36,17 @@ type verification struct {
 
 	resultMu          sync.Mutex
 	started, finished int // numbers of partitions
-	findings          []api.Finding
+	findings          []tableapi.Finding
 	// uncompared has the names of the state machines that offer no checksum, once for each partition.
 	uncompared []string
 }
 
 // Verify checks all replicas of the cluster. It calls progress on the caller's goroutine, at the start and then once
 // per second. The error is that of ctx, tablehost.ErrNotReady or tablehost.ErrStopped.
-func (s *Scrubber) Verify(ctx context.Context, progress func(api.VerifyReport)) (api.VerifyReport, error) {
+func (s *Scrubber) Verify(ctx context.Context, progress func(tableapi.VerifyReport)) (tableapi.VerifyReport, error) {
 	t := s.config.Host.Topology()
 	if !t.Bootstrapped() {
-		return api.VerifyReport{}, tablehost.ErrNotReady
+		return tableapi.VerifyReport{}, tablehost.ErrNotReady
 	}
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
@@ -59,14 +59,14 @@ func (s *Scrubber) Verify(ctx context.Context, progress func(api.VerifyReport)) 
 		v.run(ctx, min(len(t.Nodes)+1, maxWorkers))
 	})
 	if !started {
-		return api.VerifyReport{}, tablehost.ErrStopped
+		return tableapi.VerifyReport{}, tablehost.ErrStopped
 	}
 	v.reportUntil(done, progress)
 	if s.config.Tasks.Err() != nil {
-		return api.VerifyReport{}, tablehost.ErrStopped
+		return tableapi.VerifyReport{}, tablehost.ErrStopped
 	}
 	if ctx.Err() != nil {
-		return api.VerifyReport{}, ctx.Err()
+		return tableapi.VerifyReport{}, ctx.Err()
 	}
 	report := v.progress()
 	report.Done = true
@@ -74,7 +74,9 @@ func (s *Scrubber) Verify(ctx context.Context, progress func(api.VerifyReport)) 
 	report.Findings = append(report.Findings, v.findings...)
 	slices.Sort(v.uncompared)
 	report.UncomparedMachines = slices.Compact(v.uncompared)
-	slices.SortStableFunc(report.Findings, func(a, b api.Finding) int { return cmp.Compare(a.Partition, b.Partition) })
+	slices.SortStableFunc(report.Findings, func(a, b tableapi.Finding) int {
+		return cmp.Compare(a.Partition, b.Partition)
+	})
 	return report, nil
 }
 
@@ -94,7 +96,7 @@ func (s *Scrubber) VerifyPrimary(ctx context.Context, index int) error {
 	return cmp.Or(damage, err)
 }
 
-func (v *verification) reportUntil(done <-chan struct{}, progress func(api.VerifyReport)) {
+func (v *verification) reportUntil(done <-chan struct{}, progress func(tableapi.VerifyReport)) {
 	for {
 		progress(v.progress())
 		select {
@@ -105,12 +107,12 @@ func (v *verification) reportUntil(done <-chan struct{}, progress func(api.Verif
 	}
 }
 
-func (v *verification) progress() api.VerifyReport {
+func (v *verification) progress() tableapi.VerifyReport {
 	v.resultMu.Lock()
 	defer v.resultMu.Unlock()
-	return api.VerifyReport{
+	return tableapi.VerifyReport{
 		Partitions: len(v.config.Host.Topology().Partitions), Finished: v.finished, Bytes: v.bytesRead.Load(),
-		Findings: []api.Finding{},
+		Findings: []tableapi.Finding{},
 	}
 }
 
@@ -140,7 +142,7 @@ func (v *verification) startPartition() (index int, ok bool) {
 	return v.started - 1, true
 }
 
-func (v *verification) finishPartition(findings []api.Finding, uncompared []string) {
+func (v *verification) finishPartition(findings []tableapi.Finding, uncompared []string) {
 	v.resultMu.Lock()
 	defer v.resultMu.Unlock()
 	v.finished++
@@ -152,38 +154,38 @@ func (v *verification) finishPartition(findings []api.Finding, uncompared []stri
 type partitionCheck struct {
 	*verification
 	index int
-	found []api.Finding
+	found []tableapi.Finding
 }
 
 func (c *partitionCheck) run(ctx context.Context) {
 	for _, r := range c.partition(c.index).Replicas {
 		if err := c.runWithRetries(ctx, schedule.Read, r.Node); err != nil {
-			c.add(api.FindingUnchecked, r.Node, "cannot read the replica: "+err.Error())
+			c.add(tableapi.FindingUnchecked, r.Node, "cannot read the replica: "+err.Error())
 		}
 		if r.HasBadData() {
-			c.add(api.FindingDamaged, r.Node, "the node has reported damage")
+			c.add(tableapi.FindingDamaged, r.Node, "the node has reported damage")
 		}
 	}
 	if err := c.runWithRetries(ctx, schedule.Compare, ""); err != nil {
-		c.add(api.FindingUnchecked, "", "cannot compare the replicas: "+err.Error())
+		c.add(tableapi.FindingUnchecked, "", "cannot compare the replicas: "+err.Error())
 		return
 	}
 	// Only undamaged replicas take part in a comparison.
-	if !c.has(api.FindingMismatch, "") {
+	if !c.has(tableapi.FindingMismatch, "") {
 		for i := range c.found {
-			c.found[i].Repaired = c.found[i].Kind != api.FindingUnchecked
+			c.found[i].Repaired = c.found[i].Kind != tableapi.FindingUnchecked
 		}
 	}
 }
 
-func (c *partitionCheck) has(kind api.FindingKind, node string) bool {
-	return slices.ContainsFunc(c.found, func(f api.Finding) bool { return f.Kind == kind && f.Node == node })
+func (c *partitionCheck) has(kind tableapi.FindingKind, node string) bool {
+	return slices.ContainsFunc(c.found, func(f tableapi.Finding) bool { return f.Kind == kind && f.Node == node })
 }
 
 // add records the first finding of each kind for each node.
-func (c *partitionCheck) add(kind api.FindingKind, node, detail string) {
+func (c *partitionCheck) add(kind tableapi.FindingKind, node, detail string) {
 	if !c.has(kind, node) {
-		c.found = append(c.found, api.Finding{Kind: kind, Partition: c.index, Node: node, Detail: detail})
+		c.found = append(c.found, tableapi.Finding{Kind: kind, Partition: c.index, Node: node, Detail: detail})
 	}
 }
 

@@ -9,8 +9,6 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 
-	"github.com/skshohagmiah/clusterkit/http/api"
-	"github.com/skshohagmiah/clusterkit/http/httpjson"
 	"github.com/skshohagmiah/clusterkit/internal/outcome"
 	"github.com/skshohagmiah/clusterkit/internal/tablehost"
 	"github.com/skshohagmiah/clusterkit/replica/internal/engine"
@@ -22,11 +20,13 @@ import (
 	"github.com/skshohagmiah/clusterkit/replica/internal/tableerr"
 	"github.com/skshohagmiah/clusterkit/replica/internal/tablehttp"
 	"github.com/skshohagmiah/clusterkit/replica/internal/tablestate"
+	"github.com/skshohagmiah/clusterkit/replica/tableapi"
 )
 
 var errNotStarted = fmt.Errorf("%w: the node has not started", tableerr.ErrUnavailable)
 
-// Export implements tablehost.Service.
+// Export returns about 1 MiB of a backup of the whole cluster, and the cursor of the following chunk, or "" after the
+// last one. The first call has an empty cursor.
 func (s *Service) Export(ctx context.Context, cursor string) (json.RawMessage, string, error) {
 	if !s.running.Load() {
 		return nil, "", errNotStarted
@@ -34,7 +34,7 @@ func (s *Service) Export(ctx context.Context, cursor string) (json.RawMessage, s
 	return s.backups.Export(ctx, cursor)
 }
 
-// Import implements tablehost.Service.
+// Import restores a chunk from this cluster or another one. It is idempotent.
 func (s *Service) Import(ctx context.Context, chunk json.RawMessage) error {
 	if !s.running.Load() {
 		return errNotStarted
@@ -42,40 +42,40 @@ func (s *Service) Import(ctx context.Context, chunk json.RawMessage) error {
 	return s.backups.Import(ctx, chunk)
 }
 
-// TableReport implements tablehost.Service.
-func (s *Service) TableReport(ctx context.Context) (api.TableReport, error) {
+// TableReport returns the response of GET /tables. The caller may modify only its Tables.
+func (s *Service) TableReport(ctx context.Context) (tableapi.TableReport, error) {
 	if !s.running.Load() {
-		return api.TableReport{}, errNotStarted
+		return tableapi.TableReport{}, errNotStarted
 	}
 	return s.reporter.TableReport(ctx)
 }
 
-// DescribeTable implements tablehost.Service.
-func (s *Service) DescribeTable(ctx context.Context, name string) (api.TableDescription, error) {
+// DescribeTable returns the response of GET /tables/{table}, or topology.ErrNotFound. The caller owns it.
+func (s *Service) DescribeTable(ctx context.Context, name string) (tableapi.TableDescription, error) {
 	if !s.running.Load() {
-		return api.TableDescription{}, errNotStarted
+		return tableapi.TableDescription{}, errNotStarted
 	}
 	return s.reporter.DescribeTable(ctx, name)
 }
 
-// AwaitCatalog implements tablehost.Service.
-func (s *Service) AwaitCatalog(ctx context.Context) error {
+// awaitCatalogOnAllNodes waits until every active node has applied the committed changes of the catalog.
+func (s *Service) awaitCatalogOnAllNodes(ctx context.Context) error {
 	if !s.running.Load() {
 		return errNotStarted
 	}
 	return s.reporter.AwaitCatalog(ctx)
 }
 
-// Verify implements tablehost.Service.
-func (s *Service) Verify(ctx context.Context, progress func(api.VerifyReport)) (api.VerifyReport, error) {
+// Verify checks all replicas of the cluster. It calls progress on the caller's goroutine.
+func (s *Service) Verify(ctx context.Context, progress func(tableapi.VerifyReport)) (tableapi.VerifyReport, error) {
 	if !s.running.Load() {
-		return api.VerifyReport{}, tablehost.ErrNotReady
+		return tableapi.VerifyReport{}, tablehost.ErrNotReady
 	}
 	return s.scrubber.Verify(ctx, progress)
 }
 
-// OperateMachine implements tablehost.Service.
-func (s *Service) OperateMachine(ctx context.Context, operation httpjson.MachineOperation) error {
+// OperateMachine runs an authorized operation, on any node. Its errors are those of package topology.
+func (s *Service) OperateMachine(ctx context.Context, operation tableapi.MachineOperation) error {
 	if !s.running.Load() {
 		return errNotStarted
 	}
@@ -157,7 +157,7 @@ func (s *Service) ServeKeys(w http.ResponseWriter, r *http.Request, name string)
 	case t.WasDropped(name):
 		tablehttp.WriteAPIError(w, fmt.Errorf("%w: %q", tableerr.ErrTableDropped, name))
 	default:
-		return tablehost.MissingTable(t, name)
+		return stats.MissingTable(t, name)
 	}
 	return nil
 }

@@ -36,6 +36,7 @@ import (
 	"github.com/skshohagmiah/clusterkit/internal/util/tasks"
 	"github.com/skshohagmiah/clusterkit/replica/internal/backup"
 	"github.com/skshohagmiah/clusterkit/replica/internal/combiner"
+	"github.com/skshohagmiah/clusterkit/replica/internal/endpoints"
 	"github.com/skshohagmiah/clusterkit/replica/internal/machine"
 	"github.com/skshohagmiah/clusterkit/replica/internal/rawtable"
 	"github.com/skshohagmiah/clusterkit/replica/internal/reconcile"
@@ -101,7 +102,7 @@ type Service struct {
 	backups         *backup.Manager
 }
 
-func newService(node tablehost.Host) tablehost.Service {
+func newService(node tablehost.Host) *Service {
 	s := &Service{node: node, nodeID: node.ID(), declared: make(map[string]*declaredTable)}
 	s.reconcileFuncs = make(map[string]reconcile.Func)
 	s.exportSlots = make(chan struct{}, maxExportPages)
@@ -119,7 +120,11 @@ func newService(node tablehost.Host) tablehost.Service {
 
 // Attach returns the node's service, and attaches one if necessary. The error is ErrStarted if it is too late.
 func Attach(node tablehost.Node) (*Service, error) {
-	service, err := node.Attach(newService)
+	service, err := node.Attach(func(host tablehost.Host) tablehost.Service {
+		s := newService(host)
+		endpoints.Register(node.API(), s)
+		return s
+	})
 	if err != nil {
 		return nil, fmt.Errorf("%w: %w", errDeclaredLate, err)
 	}

@@ -8,10 +8,9 @@ import (
 	"sync"
 	"time"
 
-	"github.com/skshohagmiah/clusterkit/http/api"
-	"github.com/skshohagmiah/clusterkit/internal/tablehost"
 	"github.com/skshohagmiah/clusterkit/internal/topology"
 	"github.com/skshohagmiah/clusterkit/internal/util/wakeup"
+	"github.com/skshohagmiah/clusterkit/replica/tableapi"
 )
 
 // tableID distinguishes a table from a dropped one with the same name.
@@ -63,15 +62,15 @@ func (s *counterSet) advance(t *topology.Topology) *counterSet {
 }
 
 // DescribeTable returns the response of GET /tables/{table}. The caller owns the result.
-func (r *Reporter) DescribeTable(ctx context.Context, name string) (api.TableDescription, error) {
+func (r *Reporter) DescribeTable(ctx context.Context, name string) (tableapi.TableDescription, error) {
 	t := r.host.Topology()
-	description, err := tablehost.DescribeTable(t, name)
+	description, err := describeRecord(t, name)
 	if err != nil {
-		return api.TableDescription{}, err
+		return tableapi.TableDescription{}, err
 	}
 	responses := r.gatherReports(ctx, t, reportRequest{MinVersion: t.Version, Compare: name})
 	if err := r.interruption(ctx); err != nil {
-		return api.TableDescription{}, err
+		return tableapi.TableDescription{}, err
 	}
 	merged := mergeReports(t, responses)
 	merged.setFigures(&description.TableStats)

@@ -1,19 +1,19 @@
 package stats
 
 import (
-	"github.com/skshohagmiah/clusterkit/http/api"
 	"github.com/skshohagmiah/clusterkit/internal/topology"
 	"github.com/skshohagmiah/clusterkit/replica/internal/engine"
+	"github.com/skshohagmiah/clusterkit/replica/tableapi"
 )
 
 // copiesOf returns the progress of the learners of the local primaries.
-func copiesOf(status *engine.Status) (copies []api.CopyStats) {
+func copiesOf(status *engine.Status) (copies []tableapi.CopyStats) {
 	for _, partition := range status.Partitions {
 		for _, follower := range partition.Followers {
 			if !follower.Copying {
 				continue
 			}
-			copies = append(copies, api.CopyStats{
+			copies = append(copies, tableapi.CopyStats{
 				Partition:      topology.PartitionID(partition.Index),
 				Node:           follower.Node,
 				BytesLeft:      follower.Copy.BytesLeft,
@@ -28,10 +28,10 @@ func copiesOf(status *engine.Status) (copies []api.CopyStats) {
 
 // mergeCopies returns the copies that the current primaries report, and the snapshots of state machines, in the order
 // of the partitions.
-func mergeCopies(t *topology.Topology, responses []reportResponse) []api.CopyStats {
+func mergeCopies(t *topology.Topology, responses []reportResponse) []tableapi.CopyStats {
 	type source struct{ node, partition string }
-	reported := make(map[source][]api.CopyStats)
-	snapshots := make(map[string][]api.CopyStats)
+	reported := make(map[source][]tableapi.CopyStats)
+	snapshots := make(map[string][]tableapi.CopyStats)
 	for _, response := range responses {
 		for _, progress := range response.report.Copies {
 			if progress.Machine != "" {
@@ -42,7 +42,7 @@ func mergeCopies(t *topology.Topology, responses []reportResponse) []api.CopySta
 			reported[key] = append(reported[key], progress)
 		}
 	}
-	copies := []api.CopyStats{}
+	copies := []tableapi.CopyStats{}
 	for _, p := range t.Partitions {
 		copies = append(copies, reported[source{node: p.Primary, partition: p.ID}]...)
 		copies = append(copies, snapshots[p.ID]...)
@@ -54,7 +54,7 @@ func mergeCopies(t *topology.Topology, responses []reportResponse) []api.CopySta
 func collectCopies(out metricWriter, status *engine.Status) {
 	out.gauge("replica_catch_up_log_bytes", "Size of the older log entries that this node keeps for other replicas.",
 		float64(status.CatchUpLogBytes))
-	var total api.CopyStats
+	var total tableapi.CopyStats
 	for _, progress := range copiesOf(status) {
 		total.BytesLeft += progress.BytesLeft
 		total.BytesPerSecond += progress.BytesPerSecond

@@ -4,19 +4,19 @@ import (
 	"cmp"
 	"slices"
 
-	"github.com/skshohagmiah/clusterkit/http/api"
 	"github.com/skshohagmiah/clusterkit/internal/topology"
 	"github.com/skshohagmiah/clusterkit/replica/internal/machine"
+	"github.com/skshohagmiah/clusterkit/replica/tableapi"
 )
 
 // machineReplicas has the local replicas of each state machine by its name, sorted by partition.
-type machineReplicas map[string][]api.MachineReplica
+type machineReplicas map[string][]tableapi.MachineReplica
 
 // describeMachines converts the statuses of a node's replicas.
 func describeMachines(t *topology.Topology, node string, statuses []machine.Status) machineReplicas {
 	machines := make(machineReplicas)
 	for _, s := range statuses {
-		machines[s.Machine] = append(machines[s.Machine], api.MachineReplica{
+		machines[s.Machine] = append(machines[s.Machine], tableapi.MachineReplica{
 			Partition: s.Partition, Node: node,
 			Primary: s.Partition < len(t.Partitions) && t.Partitions[s.Partition].Primary == node,
 			Phase:   string(s.Phase), Applied: s.Applied, Synced: s.Synced, LagSeconds: s.Lag.Seconds(),
@@ -28,11 +28,11 @@ func describeMachines(t *topology.Topology, node string, statuses []machine.Stat
 }
 
 // describeSnapshot returns the progress of the snapshot that a replica receives, or nil.
-func describeSnapshot(node string, s machine.Status) *api.CopyStats {
+func describeSnapshot(node string, s machine.Status) *tableapi.CopyStats {
 	if s.CopyTime == 0 {
 		return nil
 	}
-	progress := &api.CopyStats{
+	progress := &tableapi.CopyStats{
 		Partition: topology.PartitionID(s.Partition), Node: node, Machine: s.Machine, Bytes: s.CopyBytes,
 		BytesLeft: max(s.CopyBytes-s.CopiedBytes, 0), BytesPerSecond: float64(s.CopiedBytes) / s.CopyTime.Seconds(),
 		SecondsLeft: -1,
@@ -68,11 +68,13 @@ func (m machineReplicas) addTo(report *nodeReport) (partitionBytes map[int]int64
 }
 
 // mergeReplicas returns the replicas of the requested machine, sorted by partition and node.
-func mergeReplicas(responses []reportResponse) (replicas []api.MachineReplica) {
+func mergeReplicas(responses []reportResponse) (replicas []tableapi.MachineReplica) {
 	for _, response := range responses {
 		replicas = append(replicas, response.report.Replicas...)
 	}
-	slices.SortStableFunc(replicas, func(a, b api.MachineReplica) int { return cmp.Compare(a.Partition, b.Partition) })
+	slices.SortStableFunc(replicas, func(a, b tableapi.MachineReplica) int {
+		return cmp.Compare(a.Partition, b.Partition)
+	})
 	return replicas
 }
 
@@ -84,7 +86,7 @@ var machinePhases = []machine.Phase{
 // collect sends totals for each machine, because a node may have thousands of replicas.
 func (m machineReplicas) collect(out metricWriter) {
 	for name, replicas := range m {
-		var total api.MachineReplica
+		var total tableapi.MachineReplica
 		var bytesLeft int64
 		phases := make(map[string]int)
 		for _, replica := range replicas {

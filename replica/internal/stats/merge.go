@@ -1,8 +1,8 @@
 package stats
 
 import (
-	"github.com/skshohagmiah/clusterkit/http/api"
 	"github.com/skshohagmiah/clusterkit/internal/topology"
+	"github.com/skshohagmiah/clusterkit/replica/tableapi"
 )
 
 // reportResponse is a node's report, or the reason why there is none.
@@ -15,14 +15,14 @@ type reportResponse struct {
 // clusterReport is the sum of the nodes' reports. It is immutable.
 type clusterReport struct {
 	// TableReport has no Tables.
-	api.TableReport
+	tableapi.TableReport
 	// catalog has the tables that existed when the nodes were asked.
 	catalog []*topology.Table
 	figures map[tableID]tableReport
 }
 
 // setFigures sets the sizes and the rates of a table.
-func (c *clusterReport) setFigures(table *api.TableStats) {
+func (c *clusterReport) setFigures(table *tableapi.TableStats) {
 	sum := c.figures[tableID{name: table.Name, created: table.Created}]
 	table.Keys = sum.Keys
 	table.Bytes = sum.Bytes
@@ -37,17 +37,17 @@ func (c *clusterReport) setFigures(table *api.TableStats) {
 
 // mergeReports adds up the responses of the nodes, which are sorted by ID.
 func mergeReports(t *topology.Topology, responses []reportResponse) *clusterReport {
-	merged := api.NewTableReport()
+	merged := tableapi.NewTableReport()
 	merged.Copies = mergeCopies(t, responses)
 	for index, p := range t.Partitions {
-		partition := api.PartitionStats{ID: p.ID, Index: index}
+		partition := tableapi.PartitionStats{ID: p.ID, Index: index}
 		merged.Partitions = append(merged.Partitions, partition)
 	}
 	figures := make(map[tableID]tableReport)
 	for _, response := range responses {
 		id, report := response.node.ID, &response.report
 		if response.err != nil {
-			merged.Unreachable = append(merged.Unreachable, api.MissingNode{ID: id, Error: response.err.Error()})
+			merged.Unreachable = append(merged.Unreachable, tableapi.MissingNode{ID: id, Error: response.err.Error()})
 			continue
 		}
 		merged.WindowSeconds = max(merged.WindowSeconds, report.WindowSeconds)
@@ -76,7 +76,7 @@ func (t *tableReport) add(other tableReport) {
 }
 
 // addPartitions adds one node's figures to sums, which has every partition in index order.
-func addPartitions(sums, partitions []api.PartitionStats) {
+func addPartitions(sums, partitions []tableapi.PartitionStats) {
 	for _, partition := range partitions {
 		if partition.Index < 0 || partition.Index >= len(sums) {
 			continue // The node has applied a split earlier than this one.

@@ -13,7 +13,6 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/skshohagmiah/clusterkit/http/api"
 	"github.com/skshohagmiah/clusterkit/internal/outcome"
 	"github.com/skshohagmiah/clusterkit/internal/tablehost"
 	"github.com/skshohagmiah/clusterkit/internal/topology"
@@ -23,6 +22,7 @@ import (
 	"github.com/skshohagmiah/clusterkit/replica/internal/server"
 	"github.com/skshohagmiah/clusterkit/replica/internal/tableerr"
 	"github.com/skshohagmiah/clusterkit/replica/internal/tablestate"
+	"github.com/skshohagmiah/clusterkit/replica/tableapi"
 )
 
 const (
@@ -81,24 +81,24 @@ type reportRequest struct {
 	Compare string `json:"compare,omitempty"`
 }
 
-// nodeReport is one node's share of an api.TableReport.
+// nodeReport is one node's share of an tableapi.TableReport.
 type nodeReport struct {
 	// Version is the node's topology version.
-	Version       uint64        `json:"version"`
-	WindowSeconds float64       `json:"window_seconds"`
-	Node          api.NodeStats `json:"node"`
-	Tables        []tableReport `json:"tables"`
+	Version       uint64             `json:"version"`
+	WindowSeconds float64            `json:"window_seconds"`
+	Node          tableapi.NodeStats `json:"node"`
+	Tables        []tableReport      `json:"tables"`
 	// Partitions has the sizes of those that the node is the primary of.
-	Partitions []api.PartitionStats `json:"partitions"`
+	Partitions []tableapi.PartitionStats `json:"partitions"`
 	// Copies has the learners of the node's primaries, and the snapshots of state machines that it receives.
-	Copies []api.CopyStats `json:"copies,omitempty"`
+	Copies []tableapi.CopyStats `json:"copies,omitempty"`
 	// Differences says how the node's declaration of the requested table differs from the record.
 	Differences []string `json:"differences,omitempty"`
 	// Replicas has the local replicas of the requested table, if that is a state machine.
-	Replicas []api.MachineReplica `json:"replicas,omitempty"`
+	Replicas []tableapi.MachineReplica `json:"replicas,omitempty"`
 }
 
-// tableReport has the figures of an api.TableStats. It has a histogram in the place of P99Seconds, because
+// tableReport has the figures of an tableapi.TableStats. It has a histogram in the place of P99Seconds, because
 // percentiles cannot be added.
 type tableReport struct {
 	Name            string       `json:"name"`
@@ -121,7 +121,7 @@ type reportCache struct {
 
 // TableReport returns the response of GET /tables. Its figures may be cached, but its tables and their options are
 // those of the current catalog. The caller may modify only its Tables.
-func (r *Reporter) TableReport(ctx context.Context) (api.TableReport, error) {
+func (r *Reporter) TableReport(ctx context.Context) (tableapi.TableReport, error) {
 	if cached := r.reports.report.Load(); cached != nil && !slices.Equal(cached.catalog, r.host.Topology().Tables) {
 		r.reports.refresher.expire()
 	}
@@ -131,11 +131,11 @@ func (r *Reporter) TableReport(ctx context.Context) (api.TableReport, error) {
 		return reportMaxAge
 	})
 	if err := r.interruption(ctx); err != nil {
-		return api.TableReport{}, err
+		return tableapi.TableReport{}, err
 	}
 	merged := r.reports.report.Load()
 	report := merged.TableReport
-	report.Tables = tablehost.ListTables(r.host.Topology())
+	report.Tables = listRecords(r.host.Topology())
 	for i := range report.Tables {
 		merged.setFigures(&report.Tables[i])
 	}
@@ -230,7 +230,7 @@ func (r *Reporter) localReport(request reportRequest) nodeReport {
 	report := nodeReport{
 		Version:       version,
 		WindowSeconds: recent.period.Seconds(),
-		Node: api.NodeStats{
+		Node: tableapi.NodeStats{
 			FsyncP99Seconds:       recent.logWrites.quantile(0.99),
 			ReplicationLagSeconds: replicationLag(&status).Seconds(),
 			DiskBytes:             storage.DiskBytes,
@@ -246,7 +246,7 @@ func (r *Reporter) localReport(request reportRequest) nodeReport {
 	report.Replicas = machines[request.Compare]
 	machineBytes := machines.addTo(&report)
 	for index, tables := range sizes {
-		partition := api.PartitionStats{Index: index, Bytes: machineBytes[index]}
+		partition := tableapi.PartitionStats{Index: index, Bytes: machineBytes[index]}
 		for _, size := range tables {
 			partition.Keys += size.Keys
 			partition.Bytes += size.Bytes

@@ -5,9 +5,9 @@ import (
 	"testing"
 	"time"
 
-	"github.com/skshohagmiah/clusterkit/http/api"
 	"github.com/skshohagmiah/clusterkit/internal/testutil/golden"
 	"github.com/skshohagmiah/clusterkit/replica/internal/protocol"
+	"github.com/skshohagmiah/clusterkit/replica/tableapi"
 )
 
 func TestNodeReport_MatchesTheGoldenFile(t *testing.T) {
@@ -17,12 +17,12 @@ func TestNodeReport_MatchesTheGoldenFile(t *testing.T) {
 	}
 	request := reportRequest{MinVersion: 7, VersionOnly: true, Compare: "carts"}
 	golden.JSON(t, "testdata/v5-report.json", map[string]exchange{ReportProtocol: {request, nodeReport{
-		WindowSeconds: 10, Tables: []tableReport{{LogBytes: 9}}, Partitions: []api.PartitionStats{{}},
-		Node:        api.NodeStats{Full: true, Stalled: true},
+		WindowSeconds: 10, Tables: []tableReport{{LogBytes: 9}}, Partitions: []tableapi.PartitionStats{{}},
+		Node:        tableapi.NodeStats{Full: true, Stalled: true},
 		Differences: []string{"TTL"},
-		Replicas: []api.MachineReplica{{
+		Replicas: []tableapi.MachineReplica{{
 			Applied: 1<<62 + 1, Problem: "a bug", FailedCommand: 1<<62 + 2,
-			Copy: &api.CopyStats{Machine: "ledger", Bytes: 5},
+			Copy: &tableapi.CopyStats{Machine: "ledger", Bytes: 5},
 		}},
 	}}})
 }

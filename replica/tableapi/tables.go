@@ -1,4 +1,4 @@
-package api
+package tableapi
 
 // TableReport describes the size and the load of a cluster's tables. It is the response of GET /tables.
 // It contains no keys and no values. Its slices are never nil.

@@ -1,4 +1,4 @@
-package api
+package tableapi
 
 // VerifyReport is the progress or the result of POST /verify, which checks all replicas of all tables and
 // state machines.

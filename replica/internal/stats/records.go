@@ -1,40 +1,40 @@
-package tablehost
+package stats
 
 import (
 	"fmt"
 	"maps"
 
-	"github.com/skshohagmiah/clusterkit/http/api"
 	"github.com/skshohagmiah/clusterkit/internal/topology"
+	"github.com/skshohagmiah/clusterkit/replica/tableapi"
 )
 
-// ListTables returns an element for each of t.Tables, without sizes and rates. The caller owns the result.
-func ListTables(t *topology.Topology) []api.TableStats {
+// listRecords returns an element for each of t.Tables, without sizes and rates. The caller owns the result.
+func listRecords(t *topology.Topology) []tableapi.TableStats {
 	declaredBy := make(map[string][]string, len(t.Tables))
 	for _, node := range t.Nodes {
 		for _, name := range node.Tables {
 			declaredBy[name] = append(declaredBy[name], node.ID)
 		}
 	}
-	tables := make([]api.TableStats, len(t.Tables))
+	tables := make([]tableapi.TableStats, len(t.Tables))
 	for i, table := range t.Tables {
 		tables[i] = summarize(t, table, declaredBy[table.Name])
 	}
 	return tables
 }
 
-// DescribeTable returns what the catalog knows about a table, or the error of MissingTable.
+// describeRecord returns what the catalog knows about a table, or the error of MissingTable.
 // The caller owns the result.
-func DescribeTable(t *topology.Topology, name string) (api.TableDescription, error) {
+func describeRecord(t *topology.Topology, name string) (tableapi.TableDescription, error) {
 	table := t.Table(name)
 	if table == nil {
-		return api.TableDescription{}, MissingTable(t, name)
+		return tableapi.TableDescription{}, MissingTable(t, name)
 	}
-	description := api.TableDescription{
+	description := tableapi.TableDescription{
 		TableStats:  summarize(t, table, t.DeclaringNodes(name)),
 		Type:        make(map[string]string),
 		Differences: make(map[string][]string),
-		Unreachable: []api.MissingNode{},
+		Unreachable: []tableapi.MissingNode{},
 	}
 	maps.Copy(description.Type, table.Format.Kinds)
 	if table.Options.StateMachine {
@@ -46,12 +46,12 @@ func DescribeTable(t *topology.Topology, name string) (api.TableDescription, err
 	return description, nil
 }
 
-func summarize(t *topology.Topology, table *topology.Table, declaredBy []string) api.TableStats {
-	kind := api.KindTable
+func summarize(t *topology.Topology, table *topology.Table, declaredBy []string) tableapi.TableStats {
+	kind := tableapi.KindTable
 	if table.Options.StateMachine {
-		kind = api.KindStateMachine
+		kind = tableapi.KindStateMachine
 	}
-	return api.TableStats{
+	return tableapi.TableStats{
 		Name:         table.Name,
 		Kind:         kind,
 		Created:      table.Created,

@@ -1,4 +1,4 @@
-package httpjson
+package tableapi
 
 // MachineAction is a subcommand of "clusterkit machine", and the last segment of its HTTP path.
 type MachineAction string
@@ -21,4 +21,14 @@ type MachineOperation struct {
 	AcceptLoss bool `json:"accept_loss,omitempty"`
 	// From is the node whose state a repair copies.
 	From string `json:"from,omitempty"`
+}
+
+// AlterRequest is the request of POST /tables/{table}/alter. A nil field leaves its option unchanged.
+type AlterRequest struct {
+	// TTL is a duration such as "90s".
+	TTL          *string `json:"ttl,omitempty"`
+	PrimaryOnly  *bool   `json:"primary_only,omitempty"`
+	WallClockTTL *bool   `json:"wall_clock_ttl,omitempty"`
+	ResetFormat  bool    `json:"reset_format,omitempty"`
+	Version      *int    `json:"version,omitempty"`
 }

@@ -1,0 +1,98 @@
+package endpoints
+
+import (
+	"bytes"
+	"encoding/json"
+	"fmt"
+	"net/http"
+	"time"
+
+	ckhttp "github.com/skshohagmiah/clusterkit/http"
+	"github.com/skshohagmiah/clusterkit/internal/auth/access"
+	"github.com/skshohagmiah/clusterkit/internal/topology"
+)
+
+// backupChunk is one chunk of a backup.
+type backupChunk struct {
+	ckhttp.BackupHeader
+	// Data is in the format of package tablebackup.
+	Data json.RawMessage `json:"data,omitempty"`
+	// Next is the cursor of the next chunk, or "" if this chunk is the last.
+	Next string `json:"next,omitempty"`
+}
+
+// maxBackupChunkBytes limits the request body of the export and import endpoints.
+const maxBackupChunkBytes = 8 << 20
+
+// importTimeout replaces the server's WriteTimeout for an import, which can write to thousands of partitions.
+const importTimeout = 5 * time.Minute
+
+// exportBackup serves POST /backup/export. It uses POST because a cursor can contain a whole key,
+// which may be too long for a URL. Each request counts as one chunk toward the client's byte limit.
+func (s server) exportBackup(w http.ResponseWriter, r *http.Request) error {
+	release, err := ckhttp.ReserveBytes(access.FromContext(r.Context()), maxBackupChunkBytes)
+	if err != nil {
+		return err
+	}
+	defer release()
+	var in struct {
+		From string `json:"from"`
+	}
+	if err := ckhttp.DecodeJSON(w, r, &in, maxBackupChunkBytes); err != nil {
+		return err
+	}
+	if err := s.handler.CheckBackupSource(); err != nil {
+		return err
+	}
+	var chunk backupChunk
+	if chunk.Data, chunk.Next, err = s.tables.Export(r.Context(), in.From); err != nil {
+		return err
+	}
+	if chunk.BackupHeader, err = s.handler.BackupHeader(topology.TableStore); err != nil {
+		return err
+	}
+	body, err := encodeChunk(chunk)
+	if err != nil {
+		return err
+	}
+	body = append(body, '\n')
+	if len(body) > maxBackupChunkBytes {
+		return fmt.Errorf("a chunk of store %q has %d bytes, and a restore accepts %d: export smaller chunks",
+			chunk.Store, len(body), maxBackupChunkBytes)
+	}
+	w.Header().Set("Cache-Control", "no-store")
+	ckhttp.WriteBody(w, http.StatusOK, "application/json", body)
+	return nil
+}
+
+// encodeChunk returns the JSON form of a chunk. It does not validate the data of the tables, because encoding/json
+// has produced it. That would take longer than reading the keys.
+func encodeChunk(chunk backupChunk) ([]byte, error) {
+	if len(chunk.Data) == 0 {
+		return json.Marshal(chunk)
+	}
+	data := chunk.Data
+	chunk.Data = nil
+	envelope, err := json.Marshal(chunk)
+	return fmt.Appendf(bytes.TrimSuffix(envelope, []byte("}")), `,"data":%s}`, data), err
+}
+
+// importBackup serves POST /backup. Each request counts as one chunk toward the client's byte limit.
+func (s server) importBackup(w http.ResponseWriter, r *http.Request) error {
+	release, err := ckhttp.ReserveBytes(access.FromContext(r.Context()), maxBackupChunkBytes)
+	if err != nil {
+		return err
+	}
+	defer release()
+	var chunk backupChunk
+	if err := ckhttp.DecodeJSON(w, r, &chunk, maxBackupChunkBytes); err != nil {
+		return err
+	}
+	if chunk.Store != topology.TableStore {
+		return fmt.Errorf("%w: a chunk of the store %.130q: only %q can be restored",
+			topology.ErrInvalid, chunk.Store, topology.TableStore)
+	}
+	// The error only means that the ResponseWriter has no deadline.
+	_ = http.NewResponseController(w).SetWriteDeadline(time.Now().Add(importTimeout))
+	return s.handler.WriteOperationResult(w, s.tables.Import(r.Context(), chunk.Data))
+}
