@@ -108,7 +108,7 @@ linters:
       # Timestamps for display, in directory names and in error messages.
       - linters: [forbidigo]
         text: "wall-clock:"
-        path: ^(http/status|internal/auth/certs/issue|internal/node/committer|raftstore/(internal/disk/backup|recover)|rebalance/loop)\.go
+        path: ^(http/status|internal/auth/certs/issue|raftstore/propose/committer|raftstore/(internal/disk/backup|recover)|rebalance/loop)\.go
       # The Date field of an HTTP response, which net/http would take from the same clock.
       - linters: [forbidigo]
         text: "wall-clock:"
@@ -137,7 +137,7 @@ linters:
       # A wrong clock cannot lower the tokens of that cluster; see raftstore/fsm/tokens.go.
       - linters: [forbidigo]
         text: "wall-timestamp:"
-        path: ^(topology/|internal/(status/(events|health)|topology)/|raftstore/fsm/|(http/nodes|internal/node/committer)\.go)
+        path: ^(topology/|internal/(status/(events|health)|topology)/|raftstore/fsm/|(http/nodes|raftstore/propose/committer)\.go)
       # A new leader decides whether earlier failures were a mass failure. An error here only pauses copies.
       - linters: [forbidigo]
         text: "wall-timestamp:"

@@ -4,9 +4,9 @@ import (
 	"context"
 	"time"
 
-	"github.com/skshohagmiah/clusterkit/internal/node"
 	raftstate "github.com/skshohagmiah/clusterkit/internal/topology"
 	"github.com/skshohagmiah/clusterkit/raftstore/fsm"
+	"github.com/skshohagmiah/clusterkit/raftstore/operator"
 	"github.com/skshohagmiah/clusterkit/topology"
 )
 
@@ -18,7 +18,7 @@ import (
 //   - ErrInvalid, ErrNotFound or ErrConflict: the cluster rejected the operation.
 //   - ErrUnavailable: the operation had no effect, usually because there is no Raft leader.
 //   - ErrUnknown: the operation may have been committed. All operations are idempotent, so retry.
-type Admin struct{ operator *node.Operator }
+type Admin struct{ operator *operator.Operator }
 
 // Admin returns the administrative operations of the cluster.
 func (c *ClusterKit) Admin() Admin { return Admin{c.node.Operator} }
@@ -51,7 +51,7 @@ func (a Admin) Drain(ctx context.Context, nodeID string, progress func(DrainProg
 	if progress == nil {
 		return a.operator.Drain(ctx, nodeID, nil)
 	}
-	return a.operator.Drain(ctx, nodeID, func(p node.DrainProgress) { progress(DrainProgress(p)) })
+	return a.operator.Drain(ctx, nodeID, func(p operator.DrainProgress) { progress(DrainProgress(p)) })
 }
 
 // SetWeight overrides a node's Options.Weight, which is its relative share of replicas and

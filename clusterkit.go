@@ -10,6 +10,7 @@ import (
 	"github.com/skshohagmiah/clusterkit/internal/config"
 	"github.com/skshohagmiah/clusterkit/internal/node"
 	"github.com/skshohagmiah/clusterkit/internal/tablehost"
+	"github.com/skshohagmiah/clusterkit/internal/transport/mesh"
 	"github.com/skshohagmiah/clusterkit/internal/util/sanitize"
 	"github.com/skshohagmiah/clusterkit/internal/version"
 	"github.com/skshohagmiah/clusterkit/raftstore/fsm"
@@ -354,7 +355,7 @@ type Stream interface {
 }
 
 // Streams runs the application's own protocols over the ports of the cluster. Its methods may be called concurrently.
-type Streams struct{ connections *node.Connections }
+type Streams struct{ connections *mesh.Connections }
 
 // Streams returns the streams of this node.
 func (c *ClusterKit) Streams() Streams { return Streams{c.node.Connections} }

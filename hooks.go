@@ -75,7 +75,7 @@ func (c *ClusterKit) OnTransition(f func(ctx context.Context, t Transition) erro
 // because a node that restarts during a split calls it again. An error stops the node, and other
 // nodes take over. Register the hook before Start. The hook must not register other hooks.
 func (c *ClusterKit) OnSplit(f func(ctx context.Context, s Split) error) {
-	c.node.OnSplit(func(ctx context.Context, s hooks.Split) error { return f(ctx, Split(s)) })
+	c.node.Splitter.OnSplit(func(ctx context.Context, s hooks.Split) error { return f(ctx, Split(s)) })
 }
 
 // OnPosition registers a function that reports the position of this node's replica of a partition.

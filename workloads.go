@@ -89,7 +89,7 @@ func (c *ClusterKit) Route(
 	if keyOf == nil {
 		panic(fmt.Errorf("%w: route %q has a nil key function: pass one", ErrInvalid, name))
 	}
-	routed, err := c.node.AddRoute(name, keyOf, handler, resolveOptions("Route", options))
+	routed, err := c.node.Workloads.AddRoute(name, keyOf, handler, resolveOptions("Route", options))
 	mustDeclare(err)
 	return routed
 }
@@ -124,7 +124,7 @@ func (c *ClusterKit) RunOnPrimary(
 		panic(fmt.Errorf("%w: job %q is nil: pass a function", ErrInvalid, name))
 	}
 	workload := topology.Workload{Kind: topology.WorkloadJob, Name: name}
-	mustDeclare(c.node.AddJob(workload, func(ctx context.Context, token node.Token) error {
+	mustDeclare(c.node.Workloads.AddJob(workload, func(ctx context.Context, token node.Token) error {
 		return job(ctx, token.Partition, FencingToken(token))
 	}, jobGracePeriod("RunOnPrimary", options)))
 }
@@ -145,7 +145,7 @@ func (c *ClusterKit) Singleton(
 		panic(fmt.Errorf("%w: singleton %q is nil: pass a function", ErrInvalid, name))
 	}
 	workload := topology.Workload{Kind: topology.WorkloadSingleton, Name: name}
-	mustDeclare(c.node.AddJob(workload, func(ctx context.Context, token node.Token) error {
+	mustDeclare(c.node.Workloads.AddJob(workload, func(ctx context.Context, token node.Token) error {
 		return job(ctx, FencingToken(token))
 	}, jobGracePeriod("Singleton", options)))
 }

@@ -40,7 +40,7 @@ type process struct {
 	kill   func()
 }
 
-// testCluster starts processes and forwards crash reports between them, as package node does in
+// testCluster starts processes and forwards crash reports between them, as package leadership does in
 // production.
 type testCluster struct {
 	t         *testing.T

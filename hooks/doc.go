@@ -25,11 +25,14 @@
 // A hook tells the application's store about its role. The subpackages keep the application's work within that role.
 // None of them is public API. Suppose that this node becomes the primary of partition-3, and later hands it over:
 //
-//  1. [ownership] admits a write, a read, a request or a job only while the node is the primary and has a lease.
+//  1. [publish] takes the new topology from Raft, and passes it to the lookups and the hooks.
+//  2. [ownership] admits a write, a read, a request or a job only while the node is the primary and has a lease.
 //     That work also waits until the hook has promoted the store (ownership/promotion.go).
-//  2. [inflight] tracks the work that runs, and [failures] decides when work that keeps failing is a problem.
-//  3. For the handover, [quiesce] finds a moment at which no job or request of the partition runs.
-//  4. The hook gets the role revoked. [revocation] refuses a call from it that would wait for this same handover.
+//  3. [workloads] starts the jobs, [inflight] tracks the work that runs, and [failures] decides when work that keeps
+//     failing is a problem.
+//  4. For the handover, [quiesce] finds a moment at which no job or request of the partition runs.
+//  5. The hook gets the role revoked. [revocation] refuses a call from it that would wait for this same handover.
+//  6. [report] acknowledges that to the leader, which then promotes the successor.
 //
 // # Assignments
 //
@@ -89,6 +92,9 @@
 // [failures]: https://pkg.go.dev/github.com/skshohagmiah/clusterkit/hooks/failures
 // [inflight]: https://pkg.go.dev/github.com/skshohagmiah/clusterkit/hooks/inflight
 // [ownership]: https://pkg.go.dev/github.com/skshohagmiah/clusterkit/hooks/ownership
+// [publish]: https://pkg.go.dev/github.com/skshohagmiah/clusterkit/hooks/publish
 // [quiesce]: https://pkg.go.dev/github.com/skshohagmiah/clusterkit/hooks/quiesce
+// [report]: https://pkg.go.dev/github.com/skshohagmiah/clusterkit/hooks/report
 // [revocation]: https://pkg.go.dev/github.com/skshohagmiah/clusterkit/hooks/revocation
+// [workloads]: https://pkg.go.dev/github.com/skshohagmiah/clusterkit/hooks/workloads
 package hooks

@@ -18,12 +18,14 @@
 // None of them is public API. A command such as "drain node-2" passes through them in this order:
 //
 //  1. [fsm] defines the command and its encoding. Start there to add one.
-//  2. [admission] decides whether the leader commits it, from facts that are not in the log, such as who sent it.
-//  3. [transport] carries the entry to the followers, and [disk] stores it, next to the identity and the snapshots.
-//  4. [fsm] applies it on every node, and returns the next topology.
+//  2. [operator] takes it from Admin or an endpoint, and [propose] carries it to the leader, which commits it once.
+//  3. [admission] decides whether the leader commits it, from facts that are not in the log, such as who sent it.
+//  4. [transport] carries the entry to the followers, and [disk] stores it, next to the identity and the snapshots.
+//  5. [fsm] applies it on every node, and returns the next topology.
 //
 // A node that is cut off never receives the entry that replaces it. It therefore acts as a primary only while the
-// leader renews its [lease], and the leader replaces a silent node only after that lease has ended.
+// leader renews its [lease], and the leader replaces a silent node only after that lease has ended. If the leader
+// itself fails, [leadership] starts a campaign on the voter that [election] chooses.
 //
 // # Lifecycle
 //
@@ -66,8 +68,12 @@
 // [CustomData.Set]: https://pkg.go.dev/github.com/skshohagmiah/clusterkit#CustomData.Set
 // [Admin]: https://pkg.go.dev/github.com/skshohagmiah/clusterkit#Admin
 // [admission]: https://pkg.go.dev/github.com/skshohagmiah/clusterkit/raftstore/admission
-// [fsm]: https://pkg.go.dev/github.com/skshohagmiah/clusterkit/raftstore/fsm
 // [disk]: https://pkg.go.dev/github.com/skshohagmiah/clusterkit/raftstore/internal/disk
-// [transport]: https://pkg.go.dev/github.com/skshohagmiah/clusterkit/raftstore/internal/transport
+// [election]: https://pkg.go.dev/github.com/skshohagmiah/clusterkit/raftstore/election
+// [fsm]: https://pkg.go.dev/github.com/skshohagmiah/clusterkit/raftstore/fsm
+// [leadership]: https://pkg.go.dev/github.com/skshohagmiah/clusterkit/raftstore/leadership
 // [lease]: https://pkg.go.dev/github.com/skshohagmiah/clusterkit/raftstore/lease
+// [operator]: https://pkg.go.dev/github.com/skshohagmiah/clusterkit/raftstore/operator
+// [propose]: https://pkg.go.dev/github.com/skshohagmiah/clusterkit/raftstore/propose
+// [transport]: https://pkg.go.dev/github.com/skshohagmiah/clusterkit/raftstore/internal/transport
 package raftstore

@@ -156,7 +156,7 @@ func TestElection_StartsAfterHeartbeatTimeout(t *testing.T) {
 		start := time.Now()
 		c.waitUntil("a new leader", func() bool { return c.leader() != nil })
 		// In about two of five rounds, both voters time out together and split the vote. Each round takes
-		// several seconds. Real nodes avoid this by campaigning in turn; see internal/node.
+		// several seconds. Real nodes avoid this by campaigning in turn; see package election.
 		if d := time.Since(start); d < time.Second || d > 30*time.Second {
 			t.Errorf("the election took %v, want between 1s and 30s", d)
 		}

@@ -24,9 +24,10 @@
 //
 // # Subpackages
 //
-// Plan decides when to move. Three subpackages, which are not public API either, tell it where. When a fourth node
+// Plan decides when to move. Four subpackages, which are not public API either, tell it where. When a fourth node
 // joins three that hold 48 replicas, [placement] chooses the 12 that it gets, with the fewest copies. [primaries] then
 // chooses which replica of each partition leads, so that the nodes do equal work, and [load] measures that work.
+// [monitor] brings each node's measurements to the leader.
 //
 // # Priorities
 //
@@ -74,6 +75,7 @@
 // [Admin.MovePartition]: https://pkg.go.dev/github.com/skshohagmiah/clusterkit#Admin.MovePartition
 // [Admin.PauseRebalancing]: https://pkg.go.dev/github.com/skshohagmiah/clusterkit#Admin.PauseRebalancing
 // [load]: https://pkg.go.dev/github.com/skshohagmiah/clusterkit/rebalance/load
+// [monitor]: https://pkg.go.dev/github.com/skshohagmiah/clusterkit/rebalance/monitor
 // [placement]: https://pkg.go.dev/github.com/skshohagmiah/clusterkit/rebalance/placement
 // [primaries]: https://pkg.go.dev/github.com/skshohagmiah/clusterkit/rebalance/primaries
 package rebalance

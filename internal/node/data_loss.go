@@ -6,9 +6,10 @@ import (
 	"fmt"
 
 	"github.com/skshohagmiah/clusterkit/internal/topology"
-	"github.com/skshohagmiah/clusterkit/internal/util/wakeup"
 	"github.com/skshohagmiah/clusterkit/raftstore"
 	"github.com/skshohagmiah/clusterkit/raftstore/fsm"
+	"github.com/skshohagmiah/clusterkit/raftstore/operator"
+	"github.com/skshohagmiah/clusterkit/raftstore/propose"
 )
 
 var errNoOwnStore = fmt.Errorf("%w: the program has no store whose data it could lose: register OnTransition or "+
@@ -29,11 +30,11 @@ func (n *Node) ReportDataLoss(ctx context.Context) error {
 		self := n.Topology().NodeByUUID(n.identity.UUID())
 		return self != nil && self.StoreGeneration >= generation, nil
 	}
-	ctx, cancel := withDefaultTimeout(ctx)
+	ctx, cancel := operator.WithDefaultTimeout(ctx)
 	defer cancel()
 	err = n.Ownership.WaitUntil(ctx, isCommitted)
 	if errors.Is(err, context.Canceled) { // The report itself cancels the context of a write or a hook that makes it.
-		graceCtx, cancel := context.WithTimeout(context.WithoutCancel(ctx), proposeTimeout)
+		graceCtx, cancel := context.WithTimeout(context.WithoutCancel(ctx), propose.AttemptTimeout)
 		defer cancel()
 		if n.Ownership.WaitUntil(graceCtx, isCommitted) == nil {
 			return nil
@@ -49,7 +50,7 @@ func (n *Node) ReportDataLoss(ctx context.Context) error {
 func (n *Node) beginStoreGeneration() (uint64, error) {
 	n.dataDirMu.Lock()
 	defer n.dataDirMu.Unlock()
-	if n.lifecycle.state().isTerminated() {
+	if n.lifecycle.State().IsTerminated() {
 		return 0, ErrStopped
 	}
 	if n.identity == nil {
@@ -75,19 +76,4 @@ func (n *Node) recordLossBeforeStart() (err error) {
 		return err
 	}
 	return identity.SetStoreGeneration(identity.RunID())
-}
-
-// commitDataLosses registers an active node again after ReportDataLoss. maintainMembership does that too, but it also
-// runs OnPosition, which may be the caller that waits.
-func (m *member) commitDataLosses(ctx context.Context) error {
-	isPending := func() (bool, error) {
-		t := m.topology()
-		return m.isRegistered(t) && t.Node(m.record.ID).StoreGeneration < m.ownership.StoreGeneration(), nil
-	}
-	reg := registration{member: m}
-	for ctx.Err() == nil && m.ownership.WaitUntil(ctx, isPending) == nil {
-		_ = reg.submit(ctx) // maintainMembership handles a refusal.
-		wakeup.Sleep(ctx, membershipRetryInterval)
-	}
-	return nil
 }

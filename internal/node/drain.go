@@ -6,16 +6,13 @@ import (
 	"time"
 
 	"github.com/skshohagmiah/clusterkit/hooks/inflight"
+	"github.com/skshohagmiah/clusterkit/http/mount"
 	"github.com/skshohagmiah/clusterkit/http/route"
 	"github.com/skshohagmiah/clusterkit/internal/topology"
 )
 
-const (
-	// catchUpTimeout limits how long a stopping node waits for the others to learn the new primaries.
-	catchUpTimeout = time.Second
-	// flushTimeout limits how long a stopping node waits for its servers to send the responses of finished requests.
-	flushTimeout = time.Second
-)
+// catchUpTimeout limits how long a stopping node waits for the others to learn the new primaries.
+const catchUpTimeout = time.Second
 
 // drainAsMember waits for the application's requests while the node is still a member with a lease, so that they can
 // use tables, caches and locks until they end. closeAdmission keeps new requests away from its handlers.
@@ -31,13 +28,13 @@ func drainAsMember(ctx context.Context, drain *inflight.Drain, closeAdmission fu
 // drainAsOutsider waits for the requests that remain on a node that has given up its lease. Usually, those are only
 // requests that it forwards. It cancels them when waitCtx is done, and returns at the latest when ctx is done.
 func (m *member) drainAsOutsider(ctx, waitCtx context.Context, drain *inflight.Drain) {
-	router, mount := m.workloads.router, &m.workloads.mount
+	router := m.workloads.Router
 	var servers sync.WaitGroup
 	defer servers.Wait()
 	flushCtx, cancelFlush := context.WithCancel(ctx)
 	defer cancelFlush()
 
-	servers.Go(func() { mount.shutDown(flushCtx) })
+	servers.Go(func() { m.mount.ShutDown(flushCtx) })
 	if len(router.Routes()) > 0 {
 		router.BeginStop()
 		m.awaitPeersCaughtUp(waitCtx)
@@ -48,7 +45,7 @@ func (m *member) drainAsOutsider(ctx, waitCtx context.Context, drain *inflight.D
 	drain.CancelAll()
 	drain.AwaitAll(ctx)
 
-	defer time.AfterFunc(flushTimeout, cancelFlush).Stop()
+	defer time.AfterFunc(mount.FlushTimeout, cancelFlush).Stop()
 	servers.Wait()
 }
 
@@ -69,5 +66,11 @@ func (m *member) awaitPeersCaughtUp(ctx context.Context) {
 
 // newLeaveDrain begins the wait for the requests of a node that leaves. No caller limits that wait.
 func (m *member) newLeaveDrain() *inflight.Drain {
-	return m.workloads.requests.NewDrain(inflight.DefaultGracePeriod, route.ErrStopped)
+	return m.mount.Requests.NewDrain(inflight.DefaultGracePeriod, route.ErrStopped)
+}
+
+// endWorkToLeave ends the requests of a drained node, and hands its caches over.
+func (m *member) endWorkToLeave(ctx context.Context) {
+	drainAsMember(ctx, m.newLeaveDrain(), func() { m.mount.Refuses.Store(true) })
+	m.stores.handOverCaches(ctx)
 }

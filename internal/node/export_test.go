@@ -5,11 +5,14 @@ import (
 
 	"github.com/skshohagmiah/clusterkit/gossip"
 	"github.com/skshohagmiah/clusterkit/internal/config"
+	"github.com/skshohagmiah/clusterkit/internal/node/join"
 	"github.com/skshohagmiah/clusterkit/internal/node/listen"
+	"github.com/skshohagmiah/clusterkit/internal/status/lifecycle"
 	"github.com/skshohagmiah/clusterkit/internal/topology"
 	"github.com/skshohagmiah/clusterkit/internal/transport/peer"
 	"github.com/skshohagmiah/clusterkit/raftstore"
 	"github.com/skshohagmiah/clusterkit/raftstore/fsm"
+	"github.com/skshohagmiah/clusterkit/raftstore/leadership"
 	"github.com/skshohagmiah/clusterkit/raftstore/lease"
 )
 
@@ -18,13 +21,13 @@ import (
 
 const (
 	StartTimeout = startTimeout
-	SpareDelay   = spareDelay
+	SpareDelay   = leadership.SpareDelay
 	WaitTimeout  = waitTimeout
 )
 
 var (
-	DescribeFailures   = describeFailures
-	PendingReplicaWork = pendingReplicaWork
+	DescribeFailures   = lifecycle.DescribeFailures
+	PendingReplicaWork = lifecycle.PendingReplicaWork
 
 	CreateOnLoopback        = create
 	StartOnLoopback         = start
@@ -37,8 +40,8 @@ var (
 func (n *Node) Options() config.Options  { return n.config.Options }
 func (n *Node) HTTPAddr() string         { return n.httpAddr }
 func (n *Node) Ports() *listen.Ports     { return n.ports }
-func (n *Node) IsIsolated() bool         { return n.Readiness.isolated.Load() }
-func (n *Node) IsLeader() bool           { return n.member.Load().isLeader() }
+func (n *Node) IsIsolated() bool         { return n.Readiness.IsIsolated() }
+func (n *Node) IsLeader() bool           { return n.member.Load().store.IsLeader() }
 func (n *Node) Record() topology.Node    { return n.member.Load().record }
 func (n *Node) Store() *raftstore.Store  { return n.member.Load().store }
 func (n *Node) Gossip() *gossip.Gossip   { return n.member.Load().gossip }
@@ -47,13 +50,13 @@ func (n *Node) PeerPort() *peer.Port     { return n.member.Load().port }
 func (n *Node) Leases() *lease.Leases    { return n.member.Load().leases }
 
 func (n *Node) Propose(ctx context.Context, cmd fsm.Command) (fsm.Result, error) {
-	return n.member.Load().propose(ctx, cmd)
+	return n.member.Load().proposer.Propose(ctx, cmd)
 }
 
 // Register makes one attempt to register the node.
 func (n *Node) Register(ctx context.Context) error {
-	r := registration{member: n.member.Load()}
-	return r.submit(ctx)
+	r := join.Registration{Member: n.member.Load().membership}
+	return r.Submit(ctx)
 }
 
 // FailTask starts a task that fails, and returns as soon as the node has canceled the other tasks.

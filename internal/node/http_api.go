@@ -8,13 +8,14 @@ import (
 
 	ckhttp "github.com/skshohagmiah/clusterkit/http"
 	"github.com/skshohagmiah/clusterkit/internal/topology"
+	"github.com/skshohagmiah/clusterkit/raftstore/operator"
 	"github.com/skshohagmiah/clusterkit/rebalance/load"
 )
 
 // apiNode implements ckhttp.Node with a Node and its components.
 type apiNode struct {
 	*Node
-	*Operator
+	*operator.Operator
 	ckhttp.Forwarder
 }
 
@@ -43,10 +44,13 @@ func (a apiNode) Conflicts() []string { return a.Ownership.Conflicts() }
 // Load implements ckhttp.Node.
 func (a apiNode) Load(ctx context.Context) *load.Summary {
 	if m := a.Node.member.Load(); m != nil {
-		return m.recentLoadSummary(ctx)
+		return m.loads.RecentSummary(ctx)
 	}
 	return nil
 }
+
+// WorkloadStats implements ckhttp.Node.
+func (a apiNode) WorkloadStats() []ckhttp.WorkloadStats { return a.Workloads.Stats() }
 
 // Ready implements ckhttp.Node.
 func (a apiNode) Ready() []ckhttp.Check { return a.Readiness.Ready() }

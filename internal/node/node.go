@@ -4,21 +4,32 @@ import (
 	"context"
 	"errors"
 	"log/slog"
+	"net"
 	"sync"
 	"sync/atomic"
 	"time"
 
 	"github.com/skshohagmiah/clusterkit/hooks"
 	"github.com/skshohagmiah/clusterkit/hooks/ownership"
+	"github.com/skshohagmiah/clusterkit/hooks/publish"
+	"github.com/skshohagmiah/clusterkit/hooks/report"
+	"github.com/skshohagmiah/clusterkit/hooks/workloads"
 	ckhttp "github.com/skshohagmiah/clusterkit/http"
+	"github.com/skshohagmiah/clusterkit/http/mount"
+	"github.com/skshohagmiah/clusterkit/http/route"
 	"github.com/skshohagmiah/clusterkit/internal/config"
 	"github.com/skshohagmiah/clusterkit/internal/node/join"
 	"github.com/skshohagmiah/clusterkit/internal/node/listen"
 	"github.com/skshohagmiah/clusterkit/internal/status/failover"
 	"github.com/skshohagmiah/clusterkit/internal/status/history"
+	"github.com/skshohagmiah/clusterkit/internal/status/lifecycle"
 	"github.com/skshohagmiah/clusterkit/internal/tablehost"
+	"github.com/skshohagmiah/clusterkit/internal/transport/mesh"
+	"github.com/skshohagmiah/clusterkit/internal/transport/peer"
 	"github.com/skshohagmiah/clusterkit/internal/util/guard"
+	"github.com/skshohagmiah/clusterkit/internal/util/logfilter"
 	"github.com/skshohagmiah/clusterkit/raftstore"
+	"github.com/skshohagmiah/clusterkit/raftstore/operator"
 )
 
 // Sentinel errors. Package clusterkit exports them and documents how to handle each one.
@@ -27,8 +38,8 @@ var (
 	ErrStarted   = tablehost.ErrStarted
 	ErrStopped   = ownership.ErrStopped
 	ErrRefused   = join.ErrRefused
-	ErrCompacted = errors.New("clusterkit: the version has been compacted: watch from a Snapshot")
-	ErrLeft      = errors.New("clusterkit: the node has left the cluster")
+	ErrCompacted = publish.ErrCompacted
+	ErrLeft      = join.ErrLeft
 
 	ErrShutdownIncomplete = errors.New("clusterkit: the shutdown was cut short")
 )
@@ -44,28 +55,29 @@ type Node struct {
 	Ownership ownership.Manager
 
 	// New sets these components. None of them has a reference to the Node.
-	Operator    *Operator
+	Operator    *operator.Operator
 	Stores      *Stores
-	Connections *Connections
-	Readiness   *Readiness
+	Connections *mesh.Connections
+	Readiness   *lifecycle.Readiness
+	Workloads   *workloads.Set
+	Splitter    publish.Splitter
 
 	config    *config.Config
 	logger    *slog.Logger
-	logFilter *logFilter
+	logFilter *logfilter.Filter
 	ports     *listen.Ports
 
-	handler  *ckhttp.Handler
+	mount    mount.Mount
 	httpAddr string // the advertised address, once the HTTP listener is open
 
 	history   history.History
 	failovers *failover.Recorder
 	hooks     *hooks.Dispatcher
 	events    *hooks.Lifecycle
-	positions positionSource
-	splitter  splitter
-	workloads workloads
+	positions report.Positions
+	problems  *report.Problems
 
-	lifecycle lifecycle
+	lifecycle lifecycle.Tracker
 	stop      stopSignals
 	joiner    atomic.Pointer[join.Joiner] // nil until Start
 	member    memberSlot
@@ -90,7 +102,7 @@ func New(c *config.Config) *Node {
 		failovers: failover.NewRecorder(),
 		done:      make(chan struct{}),
 	}
-	n.logger, n.logFilter = newFilteredLogger(guard.Logger(c.Logger))
+	n.logger, n.logFilter = logfilter.New(guard.Logger(c.Logger))
 	n.ports = listen.New(c, n.logger)
 	n.ctx, n.cancel = context.WithCancelCause(context.Background())
 	n.stop.init(n.ctx)
@@ -98,10 +110,10 @@ func New(c *config.Config) *Node {
 		config: c, logger: n.logger, lifecycle: &n.lifecycle, member: &n.member,
 		positions: &n.positions,
 	}
-	n.Operator = &Operator{config: c, logger: n.logger, ownership: &n.Ownership, member: &n.member, stores: n.Stores}
-	n.Readiness = &Readiness{
-		config: c, logger: n.logger, lifetime: n.ctx, lifecycle: &n.lifecycle,
-		ownership: &n.Ownership, member: &n.member, stores: n.Stores,
+	n.Operator = operator.New(c, &n.Ownership, n.member.proposer, n.Stores.attachedTables)
+	n.Readiness = &lifecycle.Readiness{
+		Config: c, Logger: n.logger, Lifetime: n.ctx, Tracker: &n.lifecycle,
+		Ownership: &n.Ownership, Peers: n.member.peers, Tables: n.Stores.attachedTables,
 	}
 	n.Ownership.Init(n.ctx, ownership.Config{
 		NodeID: c.NodeID,
@@ -118,14 +130,19 @@ func New(c *config.Config) *Node {
 			return n.member.Load().client.WaitVersion(ctx, addr, version)
 		},
 	})
-	n.Connections = newConnections(n.ctx, c, n.logger, n.ports, &n.Ownership, &n.member)
-	n.workloads.router = n.newRouter()
-	n.handler = ckhttp.New(ckhttp.Config{
+	n.Connections = mesh.NewConnections(n.ctx, c, n.logger, n.ports.Network.DialContext, &n.Ownership, n.member.peers)
+	n.Workloads = &workloads.Set{Config: c, Ownership: &n.Ownership, Logger: n.logger, Go: goDetached}
+	n.Workloads.Router = n.newRouter()
+	n.problems = &report.Problems{
+		NodeID: c.NodeID, Ownership: &n.Ownership, Workloads: n.Workloads, Hooks: n.hooks,
+		Connections: n.Connections, Tables: n.Stores.attachedTables, Peers: n.member.peers,
+	}
+	n.mount.API = ckhttp.New(ckhttp.Config{
 		Node: newAPINode(n), Access: n.ports.HTTPAccess(), Names: c.HostNames(),
 		ForwardServices: c.ForwardServices, ForwardOnly: c.ForwardOnly, Options: c.Describe(),
 		Insecure: c.SecurityRisks() != nil, Logger: n.logger, Started: time.Now(),
 	})
-	n.handler.Extend(tablehost.WithoutTables(n.handler, n.TableHost()))
+	n.mount.API.Extend(tablehost.WithoutTables(n.mount.API, n.TableHost()))
 	n.events = hooks.NewLifecycle(&n.Ownership, n.logger)
 	return n
 }
@@ -157,7 +174,7 @@ func (n *Node) terminate(cause error) {
 		m.ownership.CancelLeaseHolds()
 		m.leases.Release()
 	}
-	firstCause := n.lifecycle.terminate(cause)
+	firstCause := n.lifecycle.Terminate(cause)
 	n.cancel(firstCause)
 }
 
@@ -165,7 +182,7 @@ func (n *Node) terminate(cause error) {
 // It then releases the remaining resources and closes done.
 func (n *Node) cleanUp() {
 	<-n.ctx.Done()
-	n.workloads.mount.closeOwnServers(&n.workloads.requests)
+	n.mount.CloseOwnServers()
 	n.tasks.Wait()
 	n.dataDirMu.Lock()
 	defer n.dataDirMu.Unlock()
@@ -178,7 +195,7 @@ func (n *Node) cleanUp() {
 	if n.Err() == nil {
 		n.logger.Info("node stopped", "node", n.config.NodeID)
 	}
-	n.logFilter.close()
+	n.logFilter.Close()
 	close(n.done)
 }
 
@@ -187,4 +204,17 @@ func (n *Node) Done() <-chan struct{} { return n.done }
 
 // Err returns why the node terminated itself, such as ErrLeft after it has left the cluster.
 // It returns nil if the node is running, or if Stop terminated it.
-func (n *Node) Err() error { return n.lifecycle.err() }
+func (n *Node) Err() error { return n.lifecycle.Err() }
+
+// newRouter connects the routes to the ownership and the cluster port.
+func (n *Node) newRouter() *route.Router {
+	return route.NewRouter(n.ctx, route.Config{
+		NodeID: n.config.NodeID, Ownership: &n.Ownership, Requests: &n.mount.Requests,
+		Policy: n.ports.HTTPAccess().Policy,
+		Dial: func(ctx context.Context, nodeID string) (net.Conn, error) {
+			return n.Connections.Pool.Dial(ctx, nodeID, mesh.RouteProtocol)
+		},
+		MaxConns: peer.DefaultRoutes(), TracerProvider: n.config.TracerProvider,
+		Forwards: &n.Workloads.Forwards, Go: goDetached, Logger: n.logger,
+	})
+}

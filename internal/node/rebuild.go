@@ -4,14 +4,11 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"sync"
 	"time"
 
-	"github.com/skshohagmiah/clusterkit/internal/node/membership"
 	"github.com/skshohagmiah/clusterkit/internal/tablehost"
 	"github.com/skshohagmiah/clusterkit/internal/topology"
 	"github.com/skshohagmiah/clusterkit/internal/util/wakeup"
-	"github.com/skshohagmiah/clusterkit/raftstore/fsm"
 )
 
 const (
@@ -71,13 +68,13 @@ func (s *Stores) awaitRebuildApproval(ctx context.Context) error {
 		if m == nil {
 			continue
 		}
-		err := m.requestRebuild(ctx)
+		err := m.membership.RequestRebuild(ctx)
 		if err == nil {
 			return nil
 		}
 		if ctx.Err() == nil {
 			obstacle = err
-			m.registrationError.Store(new("its table store is damaged: " + err.Error()))
+			m.membership.RegistrationError.Store(new("its table store is damaged: " + err.Error()))
 		}
 	}
 	return fmt.Errorf("%w; it may hold the last copy of some keys, so the node keeps it (%v): "+
@@ -86,44 +83,4 @@ func (s *Stores) awaitRebuildApproval(ctx context.Context) error {
 		`if that command finds no leader without this node, first run "clusterkit recover" on an intact one; `+
 		"if no node can start, move each DataDir away, start with an empty DataDir and restore a backup",
 		s.rebuild.damage, obstacle, s.config.NodeID)
-}
-
-// requestRebuild proposes fsm.RebuildTables once. If no peer is known, it searches for peers at the same time.
-func (m *member) requestRebuild(ctx context.Context) error {
-	ctx, cancel := context.WithTimeout(ctx, membership.RegistrationTimeout)
-	var discovery sync.WaitGroup
-	defer discovery.Wait()
-	defer cancel()
-	search := registration{member: m}
-	discovery.Go(func() { search.discoverPeers(ctx) })
-
-	command := fsm.RebuildTables{Node: m.record.ID, UUID: m.record.UUID, Incarnation: m.record.Incarnation}
-	result, err := m.propose(ctx, command)
-	if err != nil {
-		return err
-	}
-	return result.Err()
-}
-
-// collectResponders calls all active nodes, and returns the value of fsm.RebuildTables.Responders.
-func (m *member) collectResponders(ctx context.Context) map[string]uint64 {
-	ctx, cancel := context.WithTimeout(ctx, membership.RegistrationTimeout/2)
-	defer cancel()
-	responders := map[string]uint64{m.record.ID: m.record.Incarnation}
-	var mu sync.Mutex
-	var requests sync.WaitGroup
-	for _, n := range m.store.Topology().Nodes {
-		if n.State != topology.NodeActive || n.UUID == m.record.UUID {
-			continue
-		}
-		requests.Go(func() {
-			if response, err := m.client.Identity(ctx, n.RaftAddr); err == nil && response.UUID == n.UUID {
-				mu.Lock()
-				defer mu.Unlock()
-				responders[n.ID] = response.Incarnation
-			}
-		})
-	}
-	requests.Wait()
-	return responders
 }

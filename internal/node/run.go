@@ -1,7 +1,7 @@
 package node
 
 // This file runs a node as the main part of a program: it starts the node and the application's server, and
-// stops the node when the program should end. The node then stops the server; see app_servers.go.
+// stops the node when the program should end. The node then stops the server; see package mount.
 
 import (
 	"cmp"
@@ -15,8 +15,10 @@ import (
 	"time"
 
 	"github.com/skshohagmiah/clusterkit/hooks/inflight"
+	"github.com/skshohagmiah/clusterkit/http/mount"
 	"github.com/skshohagmiah/clusterkit/internal/config"
 	"github.com/skshohagmiah/clusterkit/internal/node/listen"
+	"github.com/skshohagmiah/clusterkit/internal/status/lifecycle"
 	"github.com/skshohagmiah/clusterkit/internal/topology"
 	"github.com/skshohagmiah/clusterkit/internal/transport/keyed"
 	"github.com/skshohagmiah/clusterkit/internal/util/guard"
@@ -95,7 +97,7 @@ func (n *Node) checkRun(server *http.Server) error {
 	if server == nil {
 		return nil
 	}
-	if err := checkUnusedServer(server); err != nil {
+	if err := mount.CheckUnusedServer(server); err != nil {
 		return err // This check comes first, because net/http gives a TLSConfig to a server that serves.
 	}
 	if server.TLSConfig != nil {
@@ -135,7 +137,7 @@ func (n *Node) publishServer(configured string, bound net.Addr) error {
 	switch {
 	case n.config.Services[keyed.Service] != "":
 		return nil
-	case n.lifecycle.state() != stateNew:
+	case n.lifecycle.State() != lifecycle.StateNew:
 		return errors.New("the program has called Start before Run")
 	case len(n.config.Services) == topology.MaxServices:
 		return errors.New("the node has too many other services")
@@ -147,7 +149,7 @@ func (n *Node) publishServer(configured string, bound net.Addr) error {
 	}
 	services := map[string]string{keyed.Service: addr}
 	maps.Copy(services, n.config.Services)
-	n.Connections.services.Store(&services)
+	n.Connections.Services.Store(&services)
 	return nil
 }
 

@@ -7,9 +7,11 @@ import (
 	"slices"
 	"time"
 
+	"github.com/skshohagmiah/clusterkit/internal/config"
 	"github.com/skshohagmiah/clusterkit/internal/node/join"
 	"github.com/skshohagmiah/clusterkit/internal/node/listen"
 	"github.com/skshohagmiah/clusterkit/internal/node/membership"
+	"github.com/skshohagmiah/clusterkit/internal/status/lifecycle"
 	"github.com/skshohagmiah/clusterkit/internal/topology"
 	"github.com/skshohagmiah/clusterkit/internal/util/guard"
 	"github.com/skshohagmiah/clusterkit/internal/util/switches"
@@ -32,11 +34,11 @@ const (
 // Start opens the node's ports and joins or bootstraps its cluster. If Start fails, it has released
 // everything that it opened. It returns ErrStarted or ErrStopped unless the node is new.
 func (n *Node) Start() error {
-	previous := n.lifecycle.apply(eventStart)
-	if previous.wasStopCalled() {
+	previous := n.lifecycle.Apply(lifecycle.EventStart)
+	if previous.WasStopCalled() {
 		return ErrStopped
 	}
-	if previous != stateNew {
+	if previous != lifecycle.StateNew {
 		return ErrStarted
 	}
 	n.tasks.Add(1) // Startup counts as a task, so that cleanUp cannot finish while startup adds tasks.
@@ -80,14 +82,14 @@ func (n *Node) start() error {
 	n.logStarted()
 	n.ports.LogBindAddresses()
 	if len(n.config.BootstrapMembers) > 0 {
-		n.startTask("isolation", n.Readiness.watchIsolation)
+		n.startTask("isolation", n.Readiness.WatchIsolation)
 	}
 
 	if permanent, err := n.joinCluster(n.ctx, j); err != nil {
 		if permanent {
 			return err
 		}
-		n.Readiness.recordJoinFailure(err, 0)
+		n.Readiness.RecordJoinFailure(err, 0)
 		n.startTask("join", func(ctx context.Context) error { return n.retryJoin(ctx, j) })
 	}
 	if !n.Stores.awaitOpen(n.ctx) {
@@ -153,7 +155,7 @@ func (n *Node) retryJoin(ctx context.Context, j *join.Joiner) error {
 		if err == nil || permanent {
 			return err
 		}
-		n.Readiness.recordJoinFailure(err, time.Since(started))
+		n.Readiness.RecordJoinFailure(err, time.Since(started))
 	}
 	return nil
 }
@@ -171,20 +173,20 @@ func (n *Node) awaitMembership() error {
 	defer cancel()
 	err := n.Ownership.WaitUntil(ctx, func() (bool, error) {
 		m := n.member.Load()
-		if m == nil || n.lifecycle.state() == stateJoining {
+		if m == nil || n.lifecycle.State() == lifecycle.StateJoining {
 			return false, nil
 		}
 		t := n.Topology()
-		return m.isRegistered(t) && allPartitionsPlaced(t) && n.Ownership.HasRequiredLease(), nil
+		return membership.IsRegistered(t, &m.record) && allPartitionsPlaced(t) && n.Ownership.HasRequiredLease(), nil
 	})
 	if err == nil {
 		return nil
 	}
 	if n.ctx.Err() == nil {
-		// If the cause is a missing quorum, logQuorum reports it.
-		if m := n.member.Load(); m == nil || m.peers.quorumWait().needed == 0 {
+		// If the cause is a missing quorum, LogQuorum reports it.
+		if m := n.member.Load(); m == nil || m.peers.QuorumWait().Needed == 0 {
 			n.logger.Warn("node has not joined yet, still retrying", "waited", startTimeout.String(),
-				"checks", describeFailures(n.Readiness.checks()))
+				"checks", lifecycle.DescribeFailures(n.Readiness.Checks()))
 		}
 		return nil
 	}
@@ -210,7 +212,7 @@ func (n *Node) registerMetrics() error {
 	}
 	var unregister func()
 	err := guard.Isolate(func() (err error) {
-		unregister, err = n.handler.RegisterMetrics(n.config.Registerer)
+		unregister, err = n.mount.API.RegisterMetrics(n.config.Registerer)
 		return err
 	})
 	if err != nil {
@@ -224,4 +226,14 @@ func (n *Node) registerMetrics() error {
 		return nil
 	})
 	return nil
+}
+
+// logStarted logs the node's addresses. The HTTP listener must be open, so that its port is known.
+func (n *Node) logStarted() {
+	scheme := "http://"
+	if n.config.TLS != nil && n.config.TLS.HTTP != config.HTTPPlain {
+		scheme = "https://"
+	}
+	n.logger.Info("node started", "node", n.config.NodeID, "http", n.httpAddr, "raft", n.config.RaftAddr,
+		"gossip", n.config.GossipAddr, "data_dir", n.config.DataDir, "dashboard", scheme+n.httpAddr+"/ui")
 }

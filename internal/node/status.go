@@ -1,11 +1,16 @@
 package node
 
 import (
+	"context"
+	"iter"
 	"time"
 
+	"github.com/skshohagmiah/clusterkit/hooks/publish"
 	ckhttp "github.com/skshohagmiah/clusterkit/http"
 	"github.com/skshohagmiah/clusterkit/internal/node/membership"
+	"github.com/skshohagmiah/clusterkit/internal/status/failover"
 	"github.com/skshohagmiah/clusterkit/internal/status/health"
+	"github.com/skshohagmiah/clusterkit/internal/status/history"
 	"github.com/skshohagmiah/clusterkit/internal/topology"
 	"github.com/skshohagmiah/clusterkit/raftstore/fsm"
 	public "github.com/skshohagmiah/clusterkit/topology"
@@ -87,23 +92,14 @@ func (n *Node) Lease() ckhttp.Lease {
 	}
 }
 
-// Disconnected returns the sorted IDs of the active nodes to which this node cannot connect. It returns nil
-// without a lease, because the node then does not know which nodes are active.
-func (n *Node) Disconnected() []string {
-	if n.member.hasQuorum() {
-		return n.Connections.pool.Disconnected()
-	}
-	return nil
-}
-
 // Observations returns what this node knows about the cluster's health besides its topology. It does not block.
 func (n *Node) Observations() health.Observations {
 	seen := health.Observations{
 		Node: n.ID(), NoQuorum: !n.member.hasQuorum(), Recovering: n.isRecovering(),
-		Disconnected: n.Disconnected(), ExpectsCalls: n.Readiness.expectsCalls(),
+		Disconnected: n.Connections.Disconnected(), ExpectsCalls: n.Readiness.ExpectsCalls(),
 	}
 	if seen.NoQuorum {
-		seen.NoQuorumCause = n.Readiness.explainNoQuorum()
+		seen.NoQuorumCause = n.Readiness.ExplainNoQuorum()
 	}
 	return seen
 }
@@ -112,9 +108,20 @@ func (n *Node) Observations() health.Observations {
 // if all nodes fail, or if they return quickly. Each node therefore also compares the topology with gossip.
 func (n *Node) isRecovering() bool {
 	m := n.member.Load()
-	hasJustRestarted := m != nil && m.identity.Incarnation() > 1 && n.failovers.IsStarting()
-	return n.failovers.IsRecovering() || m != nil && m.peers.listsFormerProcess(hasJustRestarted)
+	hasJustRestarted := m != nil && n.identity.Incarnation() > 1 && n.failovers.IsStarting()
+	return n.failovers.IsRecovering() || m != nil && m.peers.ListsFormerProcess(hasJustRestarted)
 }
 
 // Health returns the cluster's health as this node sees it.
 func (n *Node) Health() public.Health { return health.Of(n.Topology(), n.Observations()) }
+
+// Failovers returns the failovers that this process has witnessed.
+func (n *Node) Failovers() *failover.Recorder { return n.failovers }
+
+// History returns the recently published topologies.
+func (n *Node) History() *history.History { return &n.history }
+
+// Watch yields the topology updates that follow fromVersion; see publish.Watch.
+func (n *Node) Watch(ctx context.Context, fromVersion uint64) iter.Seq2[topology.Update, error] {
+	return publish.Watch(ctx, &n.Ownership, &n.history, fromVersion)
+}

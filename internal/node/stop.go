@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"maps"
 	"slices"
 	"strings"
 	"sync"
@@ -12,11 +11,14 @@ import (
 	"time"
 
 	"github.com/skshohagmiah/clusterkit/hooks/inflight"
+	"github.com/skshohagmiah/clusterkit/hooks/workloads"
 	"github.com/skshohagmiah/clusterkit/http/route"
 	"github.com/skshohagmiah/clusterkit/internal/node/membership"
+	"github.com/skshohagmiah/clusterkit/internal/status/lifecycle"
 	"github.com/skshohagmiah/clusterkit/internal/topology"
 	"github.com/skshohagmiah/clusterkit/internal/util/wakeup"
 	"github.com/skshohagmiah/clusterkit/raftstore/fsm"
+	"github.com/skshohagmiah/clusterkit/raftstore/propose"
 )
 
 // The caller limits a stop; see stopClock. The steps that do not depend on the application have timeouts of their own.
@@ -140,7 +142,7 @@ func (n *Node) Stop() error {
 			handoverErr = report.err()
 		}
 	}
-	return errors.Join(handoverErr, n.workloads.unfinishedJobError())
+	return errors.Join(handoverErr, unfinishedJobError(n.Workloads))
 }
 
 // Shutdown is like Stop, but the handover may last until ctx is done. In that case Shutdown returns
@@ -163,7 +165,38 @@ func (n *Node) Shutdown(ctx context.Context) error {
 		hooksErr = fmt.Errorf("%w: the hooks of %d partitions are still running: return from a hook when its "+
 			"context is canceled", ErrShutdownIncomplete, running)
 	}
-	return errors.Join(n.stop.report.Load().err(), hooksErr, n.workloads.unfinishedJobError())
+	return errors.Join(n.stop.report.Load().err(), hooksErr, unfinishedJobError(n.Workloads))
+}
+
+// Leave drains this node, removes it from the cluster permanently, and waits for it to terminate.
+// It returns topology.ErrConflict if the request is canceled.
+func (n *Node) Leave(ctx context.Context) error {
+	id := n.config.NodeID
+	if err := n.Operator.Operate(ctx, fsm.SetIntent{Node: id, Intent: topology.IntentLeave}); err != nil {
+		return err
+	}
+	err := n.Operator.AwaitDrained(ctx, id, nil)
+	if errors.Is(err, topology.ErrConflict) {
+		return fmt.Errorf("%w, by an operator or because all nodes were leaving: use Stop to keep the partitions "+
+			"on disk", err)
+	}
+	if err != nil && !errors.Is(err, ErrStopped) {
+		return err
+	}
+	if !wakeup.Wait(ctx, n.done) {
+		return fmt.Errorf("clusterkit: this node is drained, but its record has not been removed yet: %w", ctx.Err())
+	}
+	return n.failure()
+}
+
+// unfinishedJobError returns an ErrShutdownIncomplete for the job that RecordRunningJobs has found, or nil.
+func unfinishedJobError(w *workloads.Set) error {
+	job := w.Unfinished()
+	if job == nil {
+		return nil
+	}
+	return fmt.Errorf("%w: %v did not return in time: return from a job when its context is canceled",
+		ErrShutdownIncomplete, *job)
 }
 
 // awaitDone waits until the node has stopped or ctx is done. It reports whether the node has stopped.
@@ -183,12 +216,12 @@ func (n *Node) failure() error {
 // requestStop begins the shutdown, unless it has already begun. deadline is that of the caller, or zero.
 func (n *Node) requestStop(deadline time.Time) {
 	n.stop.clock.start(deadline)
-	switch previous := n.lifecycle.apply(eventStop); {
-	case previous == stateNew:
+	switch previous := n.lifecycle.Apply(lifecycle.EventStop); {
+	case previous == lifecycle.StateNew:
 		n.cancel(ErrStopped)
-		n.workloads.mount.closeOwnServers(&n.workloads.requests)
+		n.mount.CloseOwnServers()
 		close(n.done)
-	case previous.isRunning():
+	case previous.IsRunning():
 		close(n.stop.requested)
 	}
 }
@@ -200,7 +233,7 @@ func (n *Node) stopOnRequest(ctx context.Context) error {
 	}
 	if m := n.member.Load(); m != nil && ctx.Err() == nil {
 		m.shutDown(&n.stop)
-		if m.hasLeft.Load() {
+		if m.membership.HasLeft() {
 			return ErrLeft
 		}
 		n.stopMachines()
@@ -239,7 +272,7 @@ func (n *Node) stopMachines() {
 // the cluster handles the stop as an ordinary failure. A node that has left has no peers, and only ends its work.
 func (m *member) shutDown(signals *stopSignals) {
 	m.isStopping.Store(true)
-	clock := m.stop
+	clock := &signals.clock
 	withdrawal := clock.beginWithdrawal(m.config.Withdraw) // It overlaps with the handover.
 	handover := membership.NewHandover(m.topology(), &m.record)
 	stopRenewing := func() {}
@@ -248,7 +281,7 @@ func (m *member) shutDown(signals *stopSignals) {
 	var shutdown membership.Shutdown
 	var observation membership.ShutdownObservation
 	for {
-		observation.HasPeers = !m.hasLeft.Load() && len(m.observePeers(m.topology()).Running) > 0
+		observation.HasPeers = !m.membership.HasLeft() && len(m.observePeers(m.topology()).Running) > 0
 		switch shutdown.Next(observation) {
 		case membership.ShutdownAnnounce:
 			observation.Announced = m.announceStop(clock.inTime)
@@ -258,15 +291,13 @@ func (m *member) shutDown(signals *stopSignals) {
 		case membership.ShutdownAwaitWithdrawal:
 			signals.report.Store(m.concludeHandover(clock.inTime, handover, observation.Announced))
 			close(signals.handoverEnded)
-			if m.workloads.mount.hasRoutingClients.Load() {
-				wakeup.Sleep(clock.inTime, reroutingDelay)
-			}
+			m.mount.AwaitRerouting(clock.inTime)
 			wakeup.Sleep(clock.inTime, time.Until(withdrawal))
 		case membership.ShutdownEndWork:
-			drain = m.workloads.requests.NewDrain(clock.drainPeriod(), route.ErrStopped)
+			drain = m.mount.Requests.NewDrain(clock.drainPeriod(), route.ErrStopped)
 			signals.endAccepting()
 			m.endWork(clock, drain)
-			m.handOverCaches(clock.inTime)
+			m.stores.handOverCaches(clock.inTime)
 			stopRenewing()
 			stopWatchingLease()
 		case membership.ShutdownReleaseLease:
@@ -302,12 +333,12 @@ func (m *member) watchForStranding(ctx context.Context) (stop func()) {
 // endWork ends the application's work on this node. Each kind of work ends before the kinds that it may use.
 func (m *member) endWork(clock *stopClock, drain *inflight.Drain) {
 	m.ownership.CancelJobs() // They end concurrently with the requests, so that neither uses up the other's time.
-	drainAsMember(clock.drain, drain, m.workloads.mount.closeListeners)
+	drainAsMember(clock.drain, drain, m.mount.CloseListeners)
 	m.ownership.ReleaseAll(clock.release, clock.finalLimits())
 	m.ownership.CancelLeaseHolds()
 	m.ownership.AwaitLeaseHolds(clock.release)
-	m.workloads.recordRunningJobs()
-	m.workloads.router.BeginStop()
+	m.workloads.RecordRunningJobs()
+	m.workloads.Router.BeginStop()
 }
 
 // observePeers returns what t and gossip say about the other nodes.
@@ -351,7 +382,7 @@ func (m *member) announceStop(ctx context.Context) bool {
 		if err == nil {
 			return true
 		}
-		if !m.leases.HasQuorum() || !wakeup.Sleep(ctx, membershipRetryInterval) {
+		if !m.leases.HasQuorum() || !wakeup.Sleep(ctx, membership.RetryInterval) {
 			m.logUncommitted("stopping without a handover: the cluster does not respond", err)
 			return false
 		}
@@ -361,7 +392,7 @@ func (m *member) announceStop(ctx context.Context) bool {
 // logUncommitted warns that a proposal of the stopping node has failed, unless it had no quorum to expect, or has left
 // the cluster in the meantime.
 func (m *member) logUncommitted(message string, err error) {
-	if !m.hasLeft.Load() && !m.observePeers(m.topology()).QuorumIsGone {
+	if !m.membership.HasLeft() && !m.observePeers(m.topology()).QuorumIsGone {
 		m.logger.Warn(message, "error", err)
 	}
 }
@@ -375,7 +406,7 @@ func (m *member) proposeAnnouncement(ctx context.Context) error {
 	}
 	ctx, cancel := context.WithTimeout(ctx, announceTimeout)
 	defer cancel()
-	_, err := m.propose(ctx, fsm.ExpectRestart{Node: m.record.ID, UUID: m.record.UUID, TTL: ttl, Force: true})
+	_, err := m.proposer.Propose(ctx, fsm.ExpectRestart{Node: m.record.ID, UUID: m.record.UUID, TTL: ttl, Force: true})
 	return err
 }
 
@@ -425,9 +456,9 @@ func (m *member) observeHandover() membership.HandoverObservation {
 	return membership.HandoverObservation{
 		Topology:      t,
 		Peers:         m.observePeers(t),
-		Releases:      m.releases.snapshot(),
+		Releases:      m.reporter.Releases(),
 		HasLease:      m.leases.HasQuorum(),
-		NeedsHandover: membership.NeedsHandover(t, &m.record, m.store.Voters(), m.isLeader()),
+		NeedsHandover: membership.NeedsHandover(t, &m.record, m.store.Voters(), m.store.IsLeader()),
 	}
 }
 
@@ -470,7 +501,7 @@ func (m *member) findUncopied(ctx context.Context, handover *membership.Handover
 		var requests sync.WaitGroup
 		for _, n := range observation.Peers.Running {
 			requests.Go(func() {
-				addr, _ := m.peers.resolveRaftAddr(n.UUID) // A registered node always has an address.
+				addr, _ := m.peers.ResolveRaftAddr(n.UUID) // A registered node always has an address.
 				if identity, err := m.client.Identity(ctx, addr); err == nil && identity.Stopping {
 					stopping.Store(n.ID, true)
 				}
@@ -479,36 +510,10 @@ func (m *member) findUncopied(ctx context.Context, handover *membership.Handover
 		requests.Wait()
 		observation.Peers.Running = slices.DeleteFunc(observation.Peers.Running, isStopping)
 		uncopied := handover.Uncopied(observation)
-		if len(uncopied) == 0 || !wakeup.Sleep(ctx, proposeRetryInterval) {
+		if len(uncopied) == 0 || !wakeup.Sleep(ctx, propose.RetryInterval) {
 			return uncopied
 		}
 	}
-}
-
-// releaseLog holds the latest release of each primary role. It is safe for concurrent use.
-type releaseLog struct {
-	mu          sync.Mutex
-	byPartition map[int]membership.Release
-}
-
-// record notes that the hooks and writes of p have finished for the move with the given session.
-func (l *releaseLog) record(p *topology.Partition, session uint64) {
-	if p.Move == nil || p.Move.Session != session {
-		return // The move is over, and p may already have the epoch of its successor.
-	}
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	if l.byPartition == nil {
-		l.byPartition = make(map[int]membership.Release)
-	}
-	l.byPartition[p.Index] = membership.Release{Epoch: p.Epoch, Session: session}
-}
-
-// snapshot returns a copy of the releases, by partition.
-func (l *releaseLog) snapshot() map[int]membership.Release {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	return maps.Clone(l.byPartition)
 }
 
 // reportDown gives up the Raft leadership and commits this node as down, so that its remaining
@@ -518,10 +523,10 @@ func (m *member) reportDown(ctx context.Context) {
 	defer cancel()
 	ctx, release := m.untilQuorumIsGone(ctx)
 	defer release()
-	if m.isLeader() {
-		m.transferLeadership(ctx)
+	if m.store.IsLeader() {
+		m.leadership.TransferLeadership(ctx)
 	}
-	_, err := m.propose(ctx, fsm.FailNode{
+	_, err := m.proposer.Propose(ctx, fsm.FailNode{
 		Node: m.record.ID, UUID: m.record.UUID, Incarnation: m.record.Incarnation, Reason: topology.DownStopped,
 	})
 	if err != nil {

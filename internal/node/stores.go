@@ -12,7 +12,9 @@ import (
 	"sync"
 	"sync/atomic"
 
+	"github.com/skshohagmiah/clusterkit/hooks/report"
 	"github.com/skshohagmiah/clusterkit/internal/config"
+	"github.com/skshohagmiah/clusterkit/internal/status/lifecycle"
 	"github.com/skshohagmiah/clusterkit/internal/tablehost"
 	"github.com/skshohagmiah/clusterkit/internal/topology"
 	"github.com/skshohagmiah/clusterkit/internal/util/guard"
@@ -36,9 +38,9 @@ type localStore struct {
 type Stores struct {
 	config    *config.Config
 	logger    *slog.Logger
-	lifecycle *lifecycle
+	lifecycle *lifecycle.Tracker
 	member    *memberSlot
-	positions *positionSource
+	positions *report.Positions
 
 	hooks atomic.Uint32 // see declaredHooks
 
@@ -62,7 +64,7 @@ func (s *Stores) declaredHooks() topology.HookSet { return topology.HookSet(s.ho
 func (s *Stores) register(store localStore) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if err := s.lifecycle.checkNotStarted(); err != nil {
+	if err := s.lifecycle.CheckNotStarted(); err != nil {
 		return err
 	}
 	if slices.ContainsFunc(s.stores, func(other localStore) bool { return other.name == store.name }) {
@@ -124,7 +126,7 @@ func (s *Stores) open(startTask func(name string, f func(context.Context) error)
 	if s.config.Storage == topology.StorageNone && (s.declaredHooks() != 0 || s.attachedTables() != nil) {
 		return errStoreWithoutStorage
 	}
-	if s.attachedTables() != nil && s.positions.callback.Load() != nil {
+	if s.attachedTables() != nil && s.positions.Callback.Load() != nil {
 		return errPositionWithTables
 	}
 	if err := s.readMarkers(); err != nil {

@@ -14,6 +14,7 @@ import (
 	"github.com/skshohagmiah/clusterkit/internal/topology"
 	"github.com/skshohagmiah/clusterkit/internal/transport/pool"
 	"github.com/skshohagmiah/clusterkit/raftstore/fsm"
+	"github.com/skshohagmiah/clusterkit/raftstore/propose"
 	"github.com/skshohagmiah/clusterkit/rebalance/load"
 )
 
@@ -51,8 +52,8 @@ func (h tableHost) ListenClients(protocol string) (net.Listener, error) {
 
 // Operate implements tablehost.Host.
 func (h tableHost) Operate(ctx context.Context, commands ...fsm.Command) error {
-	if len(commands) == 1 && containsOnlyAcks(commands) { // A replica has caught up.
-		return h.Operator.acknowledge(ctx, commands[0])
+	if len(commands) == 1 && propose.ContainsOnlyAcks(commands) { // A replica has caught up.
+		return h.Operator.Acknowledge(ctx, commands[0])
 	}
 	return h.Operator.Operate(ctx, commands...)
 }
@@ -90,21 +91,21 @@ func (h tableHost) WorkRemaining(registration uint64) time.Duration {
 
 // DialStream implements tablehost.Host.
 func (h tableHost) DialStream(ctx context.Context, nodeID, protocol string) (net.Conn, error) {
-	return h.Connections.pool.Dial(ctx, nodeID, protocol)
+	return h.Connections.Pool.Dial(ctx, nodeID, protocol)
 }
 
 // Peers implements tablehost.Host.
-func (h tableHost) Peers() *pool.Pool { return h.Connections.pool }
+func (h tableHost) Peers() *pool.Pool { return h.Connections.Pool }
 
 // WasReady implements tablehost.Host.
-func (h tableHost) WasReady() bool { return h.Readiness.wasReady.Load() }
+func (h tableHost) WasReady() bool { return h.Readiness.WasReady() }
 
 // ReportDamage implements tablehost.Host.
 func (h tableHost) ReportDamage(ctx context.Context, damaged, stopped map[int]bool) error {
 	id, incarnation := h.ID(), h.Incarnation()
 	cmds := []fsm.Command{fsm.ReportDamage{Node: id, Incarnation: incarnation, Damaged: damaged, Stopped: stopped}}
 	if len(stopped) > 0 { // Calls may fail from now on, so health must not wait for the next regular report.
-		problems := h.ownProblems(h.Topology())
+		problems := h.problems.Current(h.Topology())
 		cmds = append(cmds, fsm.ReportProblems{Node: id, Incarnation: incarnation, Problems: problems})
 	}
 	return h.Operator.Operate(ctx, cmds...)
@@ -132,7 +133,7 @@ func (h tableHost) HasCurrentLease() bool {
 }
 
 // API implements tablehost.Node.
-func (h tableHost) API() *ckhttp.Handler { return h.handler }
+func (h tableHost) API() *ckhttp.Handler { return h.mount.API }
 
 // Accepting implements tablehost.Node.
 func (h tableHost) Accepting() context.Context { return h.stop.accepting }
@@ -183,7 +184,7 @@ func (s *Stores) attachTables(create func() tablehost.Service) (tablehost.Servic
 	if s.tables != nil {
 		return s.tables, nil
 	}
-	if err := s.lifecycle.checkNotStarted(); err != nil {
+	if err := s.lifecycle.CheckNotStarted(); err != nil {
 		return nil, err
 	}
 	s.tables = create()
@@ -210,8 +211,8 @@ func (s *Stores) openTables() (err error) {
 		err = nil // runTables continues.
 	}
 	s.declarations = s.attachedTables().Declarations()
-	s.positions.tables = s.tableReplicas
-	s.positions.durableTables = o.Storage == topology.StorageDurable
+	s.positions.Tables = s.tableReplicas
+	s.positions.DurableTables = o.Storage == topology.StorageDurable
 	return err
 }
 

@@ -1,22 +1,32 @@
 package node
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"net"
-	"time"
 
 	"github.com/skshohagmiah/clusterkit/gossip"
+	"github.com/skshohagmiah/clusterkit/hooks/ownership"
+	"github.com/skshohagmiah/clusterkit/hooks/publish"
+	"github.com/skshohagmiah/clusterkit/hooks/report"
 	"github.com/skshohagmiah/clusterkit/internal/config"
 	"github.com/skshohagmiah/clusterkit/internal/node/join"
+	"github.com/skshohagmiah/clusterkit/internal/status/failover/timing"
+	"github.com/skshohagmiah/clusterkit/internal/status/lifecycle"
 	"github.com/skshohagmiah/clusterkit/internal/topology"
+	"github.com/skshohagmiah/clusterkit/internal/transport/mesh"
 	"github.com/skshohagmiah/clusterkit/internal/transport/peer"
+	"github.com/skshohagmiah/clusterkit/internal/transport/streams"
 	"github.com/skshohagmiah/clusterkit/internal/version"
 	"github.com/skshohagmiah/clusterkit/raftstore"
 	"github.com/skshohagmiah/clusterkit/raftstore/fsm"
+	"github.com/skshohagmiah/clusterkit/raftstore/leadership"
 	"github.com/skshohagmiah/clusterkit/raftstore/lease"
+	"github.com/skshohagmiah/clusterkit/raftstore/propose"
 	"github.com/skshohagmiah/clusterkit/rebalance"
+	"github.com/skshohagmiah/clusterkit/rebalance/monitor"
 )
 
 // This file connects the components of a member. startMember creates them in the order of their dependencies.
@@ -35,28 +45,17 @@ func (n *Node) startMember(j *join.Joiner, target join.Target) error {
 	if err != nil {
 		return fmt.Errorf("clusterkit: %w", err)
 	}
-	m := n.newMember(j, port)
-	if err := m.openGossip(target); err != nil {
+	m := n.newMember(port)
+	if err := n.openGossip(m, target); err != nil {
 		port.Close()
 		return err
 	}
-	if err := m.openRaft(target); err != nil {
+	if err := n.openRaft(m, target); err != nil {
 		m.gossip.Close()
 		port.Close()
 		return err
 	}
-	m.leases = m.newLeases()
-	m.peers.leases.Store(m.leases)
-	m.loads = m.newLoadMonitor()
-	m.summaries = newSummaryCache(m.fetchLoadSummary)
-	m.rebalancer = m.newRebalancer()
-	m.committer = m.newCommitter(n.ctx)
-	m.lifecycleLog = &lifecycleLog{
-		examined: m.store.Topology(),
-		logger:   m.logger, self: &m.record, ownership: m.ownership, store: m.store, peers: m.peers,
-		clusterChanged: &m.clusterChanged,
-	}
-	n.hooks.SetSelf(m.record.UUID, m.record.Incarnation, m)
+	n.connectMember(m, j, target)
 
 	n.member.Store(m)
 	n.startMemberTasks(m)
@@ -72,21 +71,57 @@ func (n *Node) startMember(j *join.Joiner, target join.Target) error {
 	return nil
 }
 
+// connectMember creates the components that build on gossip and Raft.
+func (n *Node) connectMember(m *member, j *join.Joiner, target join.Target) {
+	m.leases = n.newLeases(m)
+	m.peers.Leases.Store(m.leases)
+	m.connectPlanner()
+	m.publisher = n.newPublisher(m)
+	m.proposer = n.newProposer(m, target.Seeds)
+	m.leadership = &leadership.Keeper{
+		Self: &m.record, Store: m.store, Gossip: m.gossip, Leases: m.leases, Port: m.port, Client: m.client,
+		Peers: m.peers, Proposer: m.proposer, ClusterChanged: &m.clusterChanged, Logger: n.logger,
+	}
+	m.reporter = &report.Reporter{
+		Self: &m.record, Ownership: m.ownership, Proposer: m.proposer, Tables: n.Stores.tableReplicas,
+		Positions: &n.positions, Problems: n.problems, MoveLimits: n.stop.clock.moveLimits, Logger: n.logger,
+	}
+	m.membership = &join.Membership{
+		Joiner: j, Self: &m.record, Store: m.store, Gossip: m.gossip, Leases: m.leases, Client: m.client,
+		Peers: m.peers, Proposer: m.proposer, Ownership: m.ownership, Workloads: m.workloads, Reporter: m.reporter,
+		DeclaredHooks: n.Stores.declaredHooks, Declarations: n.Stores.declarations,
+		RegistrationError: &n.Readiness.RegistrationError, HooksCtx: m.hooksCtx, CancelHooks: m.cancelHooks,
+		EndWork: m.endWorkToLeave, ResumeWork: func() { m.mount.Refuses.Store(false) },
+	}
+	n.Readiness.Identity = n.identity
+	n.Readiness.Log = &lifecycle.Log{
+		Self: &m.record, Ownership: m.ownership, Store: m.store, Peers: m.peers, Examined: m.store.Topology(),
+		ClusterChanged: &m.clusterChanged, Logger: n.logger,
+	}
+	n.hooks.SetSelf(m.record.UUID, m.record.Incarnation, m.reporter)
+}
+
 // startMemberTasks starts the long-running goroutines that every member has. They all run concurrently.
 func (n *Node) startMemberTasks(m *member) {
+	stopwatch := &timing.Stopwatch{
+		Self: &m.record, Store: m.store, Client: m.client, Ownership: m.ownership, Tables: n.Stores.tableReplicas,
+		Recorder: n.failovers, Logger: n.logger,
+	}
+	calls := peerHandler{m.proposer.Committer, m.leadership, stopwatch, m.loads, m}
+
 	// The cluster port carries the connections between nodes.
 	n.startTask("cluster port", m.port.Run)
 	n.startTask("calls", func(ctx context.Context) error {
 		defer m.client.Close()
-		return peer.NewServer(m.port, m, m.logger).Run(ctx)
+		return peer.NewServer(m.port, calls, m.logger).Run(ctx)
 	})
 	n.startTask("streams", func(ctx context.Context) error {
-		return n.Connections.peerStreams.Run(ctx, m.port.Streams(peer.App), m.record.ID, m.authenticateStream)
+		return n.Connections.PeerStreams.Run(ctx, m.port.Streams(peer.App), m.record.ID, m.peers.AuthenticateStream)
 	})
 	n.startTask("tunnels", func(ctx context.Context) error {
-		return n.Connections.acceptTunnels(ctx, m.port.Streams(peer.Tunnel))
+		return n.Connections.AcceptTunnels(ctx, m.port.Streams(peer.Tunnel))
 	})
-	n.startTask("connections", n.Connections.run)
+	n.startTask("connections", n.Connections.Run)
 
 	// Gossip and leases detect failures.
 	n.startTask("gossip", m.gossip.Run)
@@ -95,39 +130,39 @@ func (n *Node) startMemberTasks(m *member) {
 	// The planner on the leader turns failures into commands. Each node proposes its own registration and departure.
 	n.startTask("rebalance", m.rebalancer.Run)
 	n.startTask("load", m.loads.Run)
-	n.startTask("load summary", m.summaries.Run)
+	n.startTask("load summary", m.loads.FetchSummaries)
 	n.startTask("register", func(ctx context.Context) error {
 		if !n.Stores.awaitOpen(ctx) {
 			return nil
 		}
-		err := m.maintainMembership(ctx)
+		err := m.membership.Maintain(ctx)
 		if errors.Is(err, ErrLeft) {
 			m.drainAsOutsider(ctx, ctx, m.newLeaveDrain())
 		}
 		return err
 	})
-	n.startTask("data loss", m.commitDataLosses)
+	n.startTask("data loss", m.membership.CommitDataLosses)
 
 	// Raft commits the commands and applies them. The other tasks keep one cluster with a working leader and voters.
 	n.startTask("raft", func(ctx context.Context) error {
 		err := m.store.Run(ctx)
 		return errors.Join(err, m.store.Close())
 	})
-	n.startTask("elect", m.runElector)
-	n.startTask("voters", m.reconcileVoters)
-	n.startTask("spares", m.keepSpares)
-	n.startTask("suspension", m.avoidSuspendedLeadership)
+	n.startTask("elect", m.leadership.RunElector)
+	n.startTask("voters", m.leadership.ReconcileVoters)
+	n.startTask("spares", m.leadership.KeepSpares)
+	n.startTask("suspension", m.leadership.AvoidSuspendedLeadership)
 	n.startTask("recall", join.Recaller{
 		Self: m.record.UUID, Port: m.port, Gossip: m.gossip, Store: m.store, Changed: &m.clusterChanged,
 		Storage: m.config.Storage,
 	}.Run)
 
 	// Each new topology goes to lookups and writes, and then to the application's hooks.
-	n.startTask("publish", func(ctx context.Context) error { return n.publishTopologies(ctx, m) })
+	n.startTask("publish", m.publisher.Run)
 	n.startTask("ownership", n.Ownership.CancelLostWrites)
 	n.startTask("workloads", func(ctx context.Context) error { return n.runWorkloads(ctx, m) })
-	n.startTask("stragglers", m.endOwnStragglers)
-	n.startTask("problems", func(ctx context.Context) error { return n.reportProblems(ctx, m) })
+	n.startTask("stragglers", m.reporter.EndOwnStragglers)
+	n.startTask("problems", m.reporter.ReportProblems)
 	n.startTask("hooks", func(context.Context) error {
 		defer close(m.hooksDone)
 		if !n.Stores.awaitOpen(m.hooksCtx) {
@@ -135,45 +170,46 @@ func (n *Node) startMemberTasks(m *member) {
 		}
 		return n.hooks.Run(m.hooksCtx)
 	})
-	n.startTask("copy acks", m.copyAcks.run)
-	n.startTask("revoke acks", m.revokeAcks.run)
+	n.startTask("copy acks", m.proposer.CopyAcks.Run)
+	n.startTask("revoke acks", m.proposer.RevokeAcks.Run)
 	n.startTask("lifecycle", func(context.Context) error { return n.events.Run(m.hooksCtx, m.record) })
 
 	// These tasks log and time what happens.
-	n.startTask("failovers", m.timeFailovers)
-	n.startTask("quorum watch", func(ctx context.Context) error { return watchQuorum(ctx, m.failovers) })
-	n.startTask("refusal log", m.lifecycleLog.logRefusedWrites)
-	n.startTask("event log", m.lifecycleLog.logChanges)
-	n.startTask("quorum log", m.lifecycleLog.logQuorum)
-	n.startTask("readiness log", n.Readiness.poll)
+	n.startTask("failovers", stopwatch.Run)
+	n.startTask("quorum watch", stopwatch.WatchQuorum)
+	n.startTask("refusal log", n.Readiness.Log.LogRefusedWrites)
+	n.startTask("event log", n.Readiness.Log.LogChanges)
+	n.startTask("quorum log", n.Readiness.Log.LogQuorum)
+	n.startTask("readiness log", n.Readiness.Poll)
+}
+
+// runWorkloads waits for the first declaration, and then runs the routes and jobs until the node terminates.
+func (n *Node) runWorkloads(ctx context.Context, m *member) error {
+	if err := n.Ownership.WaitUntil(ctx, func() (bool, error) { return len(n.Workloads.List()) > 0, nil }); err != nil {
+		return err
+	}
+	var forwarded streams.Mux
+	listener, _ := forwarded.Listen(mesh.RouteProtocol) // A new Mux has no other listener.
+	n.startTask("route streams", func(ctx context.Context) error {
+		return forwarded.Run(ctx, m.port.Streams(peer.Route), m.record.ID, m.peers.AuthenticateStream)
+	})
+	n.tasks.Go(func() { n.Workloads.Router.Serve(n.Connections.Callers.Supervise(listener)) })
+	n.tasks.Go(n.Ownership.CancelLostHolds)
+	n.startTask("release", m.reporter.ReleaseMovingPartitions)
+	return n.Workloads.RunJobs(ctx)
 }
 
 // newMember returns a member that has only its cluster port.
-func (n *Node) newMember(j *join.Joiner, port *peer.Port) *member {
+func (n *Node) newMember(port *peer.Port) *member {
 	m := &member{
-		config:       n.config,
-		logger:       n.logger,
-		identity:     n.identity,
-		ports:        n.ports,
-		joiner:       j,
-		ownership:    &n.Ownership,
-		failovers:    n.failovers,
-		splitter:     &n.splitter,
-		workloads:    &n.workloads,
-		stop:         &n.stop.clock,
-		positions:    &n.positions,
-		tables:       n.Stores.tableReplicas,
-		tableService: n.Stores.attachedTables(),
-		declarations: n.Stores.declarations,
-		record:       n.newRecord(port.Addr()),
-		port:         port,
-		client:       peer.NewClient(port),
-		hooksDone:    make(chan struct{}),
+		config: n.config, logger: n.logger, ownership: &n.Ownership, workloads: n.Workloads, mount: &n.mount,
+		stores: n.Stores, record: n.newRecord(port.Addr()), port: port, client: peer.NewClient(port),
+		hooksDone: make(chan struct{}),
 	}
-	m.copyAcks, m.revokeAcks = newAckOutbox(m.propose), newAckOutbox(m.propose)
-	m.handOverCaches, m.declaredHooks = n.Stores.handOverCaches, n.Stores.declaredHooks
 	m.hooksCtx, m.cancelHooks = context.WithCancel(n.ctx)
-	m.peers = &directory{self: m.record.UUID, port: port, topology: m.topology, lifetime: n.ctx}
+	m.peers = &mesh.Directory{
+		Self: &m.record, Names: n.ports.Names, Port: port, Topology: n.Ownership.Topology, Lifetime: n.ctx,
+	}
 	return m
 }
 
@@ -193,7 +229,7 @@ func (n *Node) newRecord(clusterPort net.Addr) topology.Node {
 		Weight:        n.config.Weight,
 		ForwardOnly:   n.config.ForwardOnly,
 		NonVoter:      n.config.NonVoter,
-		Services:      *n.Connections.services.Load(),
+		Services:      *n.Connections.Services.Load(),
 		Stores:        n.Stores.names,
 		EnabledStores: n.Stores.onDisk,
 		RideThrough:   n.config.RideThrough,
@@ -214,56 +250,55 @@ var gossipProfiles = map[config.Profile]gossip.Profile{
 }
 
 // openGossip opens the gossip port, and stores its bound address in the node's record.
-func (m *member) openGossip(target join.Target) error {
+func (n *Node) openGossip(m *member, target join.Target) error {
 	gossipConfig := gossip.Config{
 		Self:       topology.MemberOf(&m.record),
 		ClusterID:  target.ClusterID,
 		Profile:    gossipProfiles[m.config.Profile],
 		Seeds:      target.Seeds,
 		Keys:       m.config.GossipKeys,
-		Network:    m.ports.GossipNetwork(),
-		Resolve:    m.ports.LookupHost,
+		Network:    n.ports.GossipNetwork(),
+		Resolve:    n.ports.LookupHost,
 		CheckAddrs: m.config.CheckGossipRecord,
 		Changed:    m.clusterChanged.Wake,
 		Logger:     m.logger,
 	}
 	if !m.config.CrashLinksOff {
 		gossipConfig.Links = m.port.Streams(peer.Link)
-		gossipConfig.OnReport = m.reportCrashToVoters
-		gossipConfig.OnCrash = m.failovers.CrashConfirmed
-		gossipConfig.AuthorizePeer = m.peers.authenticateConn
+		gossipConfig.OnReport = func(ctx context.Context, c topology.CrashReport) { m.leadership.ReportCrash(ctx, c) }
+		gossipConfig.OnCrash = n.failovers.CrashConfirmed
+		gossipConfig.AuthorizePeer = m.peers.AuthenticateConn
 	}
 	var err error
 	m.gossip, err = gossip.New(gossipConfig)
 	if err != nil {
 		return fmt.Errorf("clusterkit: %w", err)
 	}
-	m.peers.gossip = m.gossip
-	m.search = &leaderSearch{seeds: target.Seeds}
+	m.peers.Gossip = m.gossip
 	m.record.GossipAddr = m.gossip.Self().GossipAddr
 	return nil
 }
 
 // openRaft opens the Raft log, and resolves a mismatch between JoinAddr and DataDir.
-func (m *member) openRaft(target join.Target) error {
+func (n *Node) openRaft(m *member, target join.Target) error {
 	self := m.record.Process()
 	var err error
 	m.store, err = raftstore.Open(raftstore.Config{
-		Identity:       m.identity,
+		Identity:       n.identity,
 		Streams:        m.port.Streams(peer.Raft),
 		Address:        m.record.RaftAddr,
-		Resolve:        m.peers.resolveRaftAddr,
-		AliveElsewhere: m.peers.hasMoved,
-		AuthorizePeer:  m.peers.authenticateConn,
+		Resolve:        m.peers.ResolveRaftAddr,
+		AliveElsewhere: m.peers.HasMoved,
+		AuthorizePeer:  m.peers.AuthenticateConn,
 		// Only incoming requests call LeaderSilent, and m.leases is set before the port accepts any.
 		LeaderSilent: func(term uint64) bool { return m.leases.LeaderSilent(term) },
-		OnApply:      func(before, after *topology.Topology) { m.failovers.Apply(before, after, self) },
+		OnApply:      func(before, after *topology.Topology) { n.failovers.Apply(before, after, self) },
 		Logger:       m.logger,
 	})
 	if err != nil {
 		return fmt.Errorf("clusterkit: %w", err)
 	}
-	m.peers.store = m.store
+	m.peers.Store = m.store
 	if target.ClusterMismatch == nil {
 		return nil
 	}
@@ -276,38 +311,54 @@ func (m *member) openRaft(target join.Target) error {
 }
 
 // newLeases connects the lease protocol to the cluster port and Raft.
-func (m *member) newLeases() *lease.Leases {
+func (n *Node) newLeases(m *member) *lease.Leases {
 	leaseWake, _ := m.clusterChanged.Subscribe()
+	// This node has gained or lost its lease. On the leader, it may also be any other node.
+	leaseChanged := func() {
+		m.ownership.NotifySubscribers()
+		m.clusterChanged.Wake()
+	}
 	return lease.New(lease.Config{
 		Self:           m.record.Process(),
 		Streams:        m.port.Streams(peer.Lease),
-		AuthorizePeer:  m.peers.authenticateConn,
+		AuthorizePeer:  m.peers.AuthenticateConn,
 		Consensus:      m.store,
-		Topology:       m,
+		Topology:       leaseTopology{m.store, m.ownership},
 		Clock:          m.config.Clock,
 		CanServe:       m.store.Healthy,
 		Wake:           leaseWake,
-		Changed:        m.notifyLeaseChanged,
+		Changed:        leaseChanged,
 		OnLeaderSilent: m.clusterChanged.Wake,
-		Observer:       m.failovers,
+		Observer:       n.failovers,
 		BaseDuration:   m.config.MinLease,
 		RideThrough:    m.config.RideThrough,
 		Logger:         m.logger,
 	})
 }
 
-// newLoadMonitor connects the meters of the nodes to the planner.
-func (m *member) newLoadMonitor() *loadMonitor {
-	return &loadMonitor{
-		self: m.record.ID, meter: m.ownership.Meter(), store: m.store, client: m.client,
-		clusterChanged: &m.clusterChanged, updated: func() { m.rebalancer.Replan() },
-	}
+// leaseTopology gives the lease protocol both topologies of a node; see package publish.
+type leaseTopology struct {
+	store     *raftstore.Store
+	ownership *ownership.Manager
 }
 
-// newRebalancer connects the planner to the failure detectors and Raft.
-func (m *member) newRebalancer() *rebalance.Loop {
+// Nodes implements lease.Topology. It returns the active nodes of the latest applied topology,
+// to which the leader grants leases.
+func (t leaseTopology) Nodes() []lease.Node { return lease.ActiveNodes(t.store.Topology()) }
+
+// Registration implements lease.Topology. It reads this node's registration from the topology that
+// lookups use, because the lease must be valid for that topology.
+func (t leaseTopology) Registration() uint64 { return t.ownership.Registration() }
+
+// connectPlanner connects the planner to the failure detectors, the meters of the nodes, and Raft.
+func (m *member) connectPlanner() {
+	m.loads = &monitor.Monitor{
+		Config: m.config, Meter: m.ownership.Meter(), Store: m.store, Client: m.client,
+		ClusterChanged: &m.clusterChanged, Updated: func() { m.rebalancer.Replan() },
+	}
+	m.loads.Init()
 	rebalancerWake, _ := m.clusterChanged.Subscribe()
-	return rebalance.NewLoop(rebalance.LoopConfig{
+	m.rebalancer = rebalance.NewLoop(rebalance.LoopConfig{
 		Store:       m.store,
 		Members:     m.gossip.Members,
 		Lease:       m.leases.StateOf,
@@ -320,19 +371,65 @@ func (m *member) newRebalancer() *rebalance.Loop {
 	})
 }
 
-// newCommitter connects the proposals of nodes and operators to Raft.
-func (m *member) newCommitter(lifetime context.Context) *committer {
-	c := &committer{
-		nodeID: m.record.ID, allowed: m.config.Allowed, names: m.ports.Names, lifetime: lifetime,
-		client: m.client, gossip: m.gossip, store: m.store, leases: m.leases, rebalancer: m.rebalancer,
-		collectSplitVotes: m.collectSplitVotes, restartLock: make(chan struct{}, 1),
-		collectResponders: m.collectResponders, admissions: make(chan struct{}, maxAdmissions),
+// newPublisher connects Raft to the lookups and the hooks.
+func (n *Node) newPublisher(m *member) *publish.Publisher {
+	process := ownership.Process{Incarnation: m.record.Incarnation}
+	if n.config.OnQuorumLoss == config.Serve {
+		process.TrustStoredTopology = true
+	} else {
+		process.Leases = m.leases
 	}
-	if m.config.DiscoversMembers() {
-		c.expectedNodes = m.config.BootstrapExpect
+	return &publish.Publisher{
+		Self: &m.record, Store: m.store, Identity: n.identity, Peers: m.peers, Ownership: m.ownership,
+		Process: process, History: &n.history, Splitter: &n.Splitter, TableService: n.Stores.attachedTables(),
+		OnPublish: n.Readiness.Observe, ClusterChanged: &m.clusterChanged, Logger: n.logger,
 	}
-	c.revokeAcks = newAckBatcher(c.commitAcks)
-	c.copyAcks = newAckBatcher(c.commitAcks)
-	c.copyAcks.linger = func() time.Duration { return copyAckLinger(c.store.Topology()) }
-	return c
+}
+
+// newProposer connects the proposals of nodes and operators to Raft.
+func (n *Node) newProposer(m *member, seeds []string) *propose.Proposer {
+	committer := propose.NewCommitter(propose.Committer{
+		Self: &m.record, Allowed: n.config.Allowed, Names: n.ports.Names, Lifetime: n.ctx, Client: m.client,
+		Gossip: m.gossip, Store: m.store, Leases: m.leases, Rebalancer: m.rebalancer,
+		OwnSplitVote: m.publisher.SplitVote,
+	})
+	if n.config.DiscoversMembers() {
+		committer.ExpectedNodes = n.config.BootstrapExpect
+	}
+	p := &propose.Proposer{
+		Self: &m.record, Store: m.store, Client: m.client, Peers: m.peers, Committer: committer,
+		Search: propose.LeaderSearch{Seeds: seeds},
+	}
+	p.CopyAcks, p.RevokeAcks = propose.NewOutbox(p.Propose), propose.NewOutbox(p.Propose)
+	return p
+}
+
+// peerHandler implements peer.Handler. Each call of another node goes straight to the component that answers it.
+type peerHandler struct {
+	*propose.Committer // Propose
+	*leadership.Keeper // Crash
+	*timing.Stopwatch  // WaitServing, FailoverTiming
+	*monitor.Monitor   // TakeLoad, LoadSummary
+	member             *member
+}
+
+// WaitVersion implements peer.Handler.
+func (h peerHandler) WaitVersion(ctx context.Context, version uint64) error {
+	return h.member.ownership.WaitVersion(ctx, version)
+}
+
+// Identity implements peer.Handler.
+func (h peerHandler) Identity() peer.Identity {
+	m := h.member
+	vote := m.publisher.SplitVote()
+	return peer.Identity{
+		NodeID:        m.record.ID,
+		UUID:          m.record.UUID,
+		Incarnation:   m.record.Incarnation,
+		GossipAddr:    m.record.GossipAddr,
+		Splits:        vote.CanSplit,
+		SplitObstacle: vote.Obstacle,
+		MinLease:      cmp.Or(m.config.MinLease, lease.DefaultDuration),
+		Stopping:      m.isStopping.Load(),
+	}
 }

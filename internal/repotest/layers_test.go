@@ -17,7 +17,7 @@ import (
 // layers has every package of every module, from the top down. A package may import only the rows below its own.
 //
 // The entries of one row are therefore independent. For example, gossip cannot tell raftstore that a node has crashed.
-// It reports that to internal/node, which connects the two. The entry "x/..." stands for x and all packages below that
+// It wakes raftstore/leadership, which uses both. The entry "x/..." stands for x and all packages below that
 // directory, which may import each other.
 var layers = []layer{
 	{name: "harness", only: publicAPI + "  examples/...", rows: []string{ // It tests the library from outside.
@@ -40,7 +40,13 @@ var layers = []layer{
 		".",
 		"internal/node",
 		"internal/node/join",
-		"internal/node/listen  http/route",
+		"internal/node/listen",
+	}},
+	// Each of these drives several components. internal/node gives it those, and runs its loops.
+	{name: "loops", rows: []string{
+		"raftstore/leadership  raftstore/operator  hooks/report",
+		"raftstore/propose  hooks/publish  hooks/workloads  http/mount  internal/status/lifecycle",
+		"rebalance/monitor  http/route  internal/status/failover/timing  internal/transport/mesh",
 		"internal/config",
 	}},
 
@@ -101,11 +107,12 @@ var layers = []layer{
 		"auth/...",
 		"transport/connlimit  transport/dial  transport/rawconn  transport/timelimit",
 		"transport/netutil  transport/keyed",
-		"util/fsutil  util/guard  util/resources  util/sanitize  util/switches  util/tasks  util/wakeup",
+		"util/fsutil  util/guard  util/logfilter  util/resources  util/sanitize  " +
+			"util/switches  util/tasks  util/wakeup",
 	}},
 	{name: "decisions", pure: true, rows: []string{
 		"rebalance/placement  rebalance/primaries  replica/lock/internal/queue",
-		"raftstore/admission  internal/node/membership  hooks/quiesce",
+		"raftstore/admission  raftstore/election  internal/node/membership  hooks/quiesce",
 		"raftstore/fsm",
 		"internal/topology  internal/outcome  http/api  replica/tableapi",
 		"topology  ring  ring/hashring",

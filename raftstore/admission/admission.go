@@ -7,7 +7,7 @@
 //
 // The state machine validates every command against the topology. This package adds the checks that
 // need knowledge outside the topology: who sent the command, which nodes are Raft voters, and what
-// the nodes report about themselves. The package performs no I/O: package node collects the inputs.
+// the nodes report about themselves. The package performs no I/O: package propose collects the inputs.
 package admission
 
 import (

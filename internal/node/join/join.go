@@ -1,4 +1,5 @@
 // Package join finds the cluster that a node belongs to, or decides that the node may bootstrap one.
+// [Membership] then registers the node there, until it leaves.
 //
 // Suppose that node-2 starts for the first time, with the JoinAddr of node-1. It asks node-1 for the cluster ID and for
 // the addresses of some members. It needs the ID before it opens its cluster port, because streams and gossip use the
@@ -47,6 +48,7 @@ import (
 	ckhttp "github.com/skshohagmiah/clusterkit/http"
 	"github.com/skshohagmiah/clusterkit/internal/config"
 	"github.com/skshohagmiah/clusterkit/internal/node/listen"
+	"github.com/skshohagmiah/clusterkit/internal/transport/dial"
 	"github.com/skshohagmiah/clusterkit/internal/version"
 	"github.com/skshohagmiah/clusterkit/raftstore"
 	"github.com/skshohagmiah/clusterkit/raftstore/fsm"
@@ -244,7 +246,7 @@ func (j *Joiner) join(ctx context.Context, addrs ...string) (Target, error) {
 		mismatches = append(mismatches, fmt.Errorf("this node's version is too old: %w", err))
 	}
 	if err := errors.Join(mismatches...); err != nil {
-		if j.isOtherCluster(info) && slices.ContainsFunc(addrs, listen.DependsOnDNS) {
+		if j.isOtherCluster(info) && slices.ContainsFunc(addrs, dial.DependsOnDNS) {
 			// A stale DNS record can point to an address that another cluster has taken over.
 			return Target{}, fmt.Errorf("%w (the cluster at %s; waiting in case DNS is stale)", err, from)
 		}

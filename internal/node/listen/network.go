@@ -105,13 +105,6 @@ func peerNetwork(network config.Network, c *config.Config) config.Network {
 	return host
 }
 
-// DependsOnDNS reports whether the host in addr is a name whose address can change.
-func DependsOnDNS(addr string) bool {
-	host, _, _ := net.SplitHostPort(addr)
-	_, err := netip.ParseAddr(host)
-	return err != nil && host != "" && host != "localhost"
-}
-
 // IsAwaitingAddress reports whether waiting could fix an error from opening a socket. The host name may
 // be unknown or point to the node's previous host, or the network interface may not have its address yet.
 func IsAwaitingAddress(err error) bool {

@@ -13,6 +13,8 @@ const (
 	RegistrationTimeout = 2 * time.Second
 	// maxRegistrationTimeout limits the attempts that follow unanswered ones; see Registrar.Timeout.
 	maxRegistrationTimeout = 4 * RegistrationTimeout
+	// RetryInterval is the least time between registration attempts, steps of a departure, or repeated reports.
+	RetryInterval = 200 * time.Millisecond
 	// JoinWarningDelay is how long joining may fail before the node logs a warning. Early failures
 	// are normal, because the leader admits a node only after gossip has reported it.
 	JoinWarningDelay = 3 * time.Second

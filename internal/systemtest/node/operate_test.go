@@ -16,9 +16,9 @@ import (
 	"time"
 
 	"github.com/skshohagmiah/clusterkit"
-	"github.com/skshohagmiah/clusterkit/internal/node"
 	"github.com/skshohagmiah/clusterkit/internal/topology"
 	"github.com/skshohagmiah/clusterkit/raftstore/fsm"
+	"github.com/skshohagmiah/clusterkit/raftstore/operator"
 	public "github.com/skshohagmiah/clusterkit/topology"
 )
 
@@ -38,9 +38,9 @@ func testOperateAllOperations(t *testing.T, c *cluster) {
 		}
 	}
 
-	var progress []node.DrainProgress
-	check(nodes[1].Operator.Drain(ctx, "node-3", func(p node.DrainProgress) { progress = append(progress, p) }))
-	if last := progress[len(progress)-1]; last != (node.DrainProgress{}) || progress[0].Replicas == 0 {
+	var progress []operator.DrainProgress
+	check(nodes[1].Operator.Drain(ctx, "node-3", func(p operator.DrainProgress) { progress = append(progress, p) }))
+	if last := progress[len(progress)-1]; last != (operator.DrainProgress{}) || progress[0].Replicas == 0 {
 		t.Errorf("drain progress = %v, want it to fall from some replicas to zero", progress)
 	}
 	check(nodes[0].Operator.Operate(ctx, fsm.SetIntent{Node: "node-3", Intent: topology.IntentNone}))

@@ -34,7 +34,7 @@ func testSplitRequiresSupportOnEveryNode(t *testing.T, c *cluster) {
 			t.Fatalf("SplitPartitions = %v, want ErrConflict that names only node-2, and no split", err)
 		}
 	}
-	second.OnSplit(func(context.Context, hooks.Split) error { // simulates an upgraded application
+	second.Splitter.OnSplit(func(context.Context, hooks.Split) error { // simulates an upgraded application
 		time.Sleep(time.Second)
 		return nil
 	})
@@ -60,7 +60,7 @@ func testSplitBlocksWritesUntilDataIsSplit(t *testing.T, c *cluster) {
 	release := make(chan struct{})
 	var once sync.Once
 	c.setUp = func(node *Node) {
-		node.OnSplit(func(_ context.Context, s hooks.Split) error {
+		node.Splitter.OnSplit(func(_ context.Context, s hooks.Split) error {
 			if s.Locate("k") != s.From && s.Locate("k") != s.Into {
 				return nil
 			}

@@ -168,3 +168,10 @@ func (l *pendingLookup) fallbackTime(ctx context.Context) time.Time {
 	}
 	return l.began.Add(wait)
 }
+
+// DependsOnDNS reports whether the host in addr is a name whose address can change.
+func DependsOnDNS(addr string) bool {
+	host, _, _ := net.SplitHostPort(addr)
+	_, err := netip.ParseAddr(host)
+	return err != nil && host != "" && host != "localhost"
+}

@@ -1,0 +1,104 @@
+package report
+
+import (
+	"context"
+	"maps"
+	"slices"
+	"sync/atomic"
+
+	"github.com/skshohagmiah/clusterkit/internal/node/membership"
+	"github.com/skshohagmiah/clusterkit/internal/tablehost"
+	"github.com/skshohagmiah/clusterkit/internal/topology"
+	"github.com/skshohagmiah/clusterkit/internal/util/guard"
+	"github.com/skshohagmiah/clusterkit/internal/util/wakeup"
+	"github.com/skshohagmiah/clusterkit/raftstore/fsm"
+	"github.com/skshohagmiah/clusterkit/raftstore/propose"
+)
+
+// Positions provides the positions of the tables or of the application's data. A program cannot have both, because
+// each could be newest on another replica. It is safe for concurrent use.
+type Positions struct {
+	Callback atomic.Pointer[func(partition int) (epoch, sequence uint64)]
+	// These fields are set before the node joins, if the program declares tables.
+	Tables        tablehost.Replicas
+	DurableTables bool
+}
+
+// IsSet reports whether the node reports positions.
+func (s *Positions) IsSet() bool {
+	return s.DurableTables || (s.Tables == nil && s.Callback.Load() != nil)
+}
+
+// IsRequested reports whether the node reports positions, and t waits for one.
+func (s *Positions) IsRequested(t *topology.Topology, nodeID string) bool {
+	return s.IsSet() && slices.ContainsFunc(t.Partitions, func(p *topology.Partition) bool {
+		return p.NeedsPosition(nodeID)
+	})
+}
+
+// collect returns the positions that t requests from the node, by partition index. It requires IsSet. It omits the
+// partitions whose position it cannot read, and returns the last such fault.
+func (s *Positions) collect(
+	ctx context.Context, t *topology.Topology, nodeID string,
+) (_ map[int]fsm.PositionReport, fault error) {
+	reports := make(map[int]fsm.PositionReport)
+	for i, p := range t.Partitions {
+		if !p.NeedsPosition(nodeID) {
+			continue
+		}
+		position := fsm.PositionReport{Epoch: p.Epoch}
+		var err error
+		if s.Tables != nil {
+			position.Last, position.Committed, err = s.Tables.Position(ctx, i, t.Version)
+		} else {
+			position.Last.Known = true
+			err = guard.Run(func() { position.Last.Epoch, position.Last.Sequence = (*s.Callback.Load())(i) })
+		}
+		if err != nil {
+			fault = err
+			continue
+		}
+		reports[i] = position
+	}
+	return reports, fault
+}
+
+// ReportPositions proposes the log positions that t requests from this node.
+func (r *Reporter) ReportPositions(ctx context.Context, t *topology.Topology) {
+	collectCtx, cancel := context.WithTimeout(ctx, membership.RegistrationTimeout)
+	reports, err := r.Positions.collect(collectCtx, t, r.Self.ID)
+	cancel()
+	if err != nil && ctx.Err() == nil {
+		r.Logger.Error("reading the position of a replica failed; retrying", "error", err)
+	}
+	if len(reports) == 0 {
+		wakeup.Sleep(ctx, membership.RetryInterval)
+		return
+	}
+	r.logUnmatchedWrites(t, reports)
+	ctx, cancel = context.WithTimeout(ctx, membership.RegistrationTimeout)
+	defer cancel()
+	result, err := r.Proposer.Propose(ctx, fsm.ReportPositions{
+		Node: r.Self.ID, Incarnation: r.Self.Incarnation, Reports: reports,
+	})
+	if err == nil && result.Changed() {
+		err = r.Ownership.WaitVersion(ctx, result.Index)
+	}
+	if err != nil || !result.Changed() {
+		// Either t is stale or there is no leader. Pause so that the caller does not spin.
+		wakeup.Sleep(ctx, propose.RetryInterval)
+	}
+}
+
+// logUnmatchedWrites warns if this node has missed elections, and is ahead of their winners. For tables, the cluster
+// records a loss only if the writes are known to be committed. The others were usually in flight.
+func (r *Reporter) logUnmatchedWrites(t *topology.Topology, reports map[int]fsm.PositionReport) {
+	for _, i := range slices.Sorted(maps.Keys(reports)) {
+		p := t.Partitions[i]
+		if absentee := p.Absentee(r.Self.ID); absentee != nil && absentee.IsAhead(reports[i].Last) {
+			r.Logger.Warn("a partition has resumed without this node's last writes; they were in flight, "+
+				"unless the other node's disk has lost them", "partition", p.ID, "position", reports[i].Last.String(),
+				"resumed_at", absentee.Resumed.String(), "other_node", absentee.Trusted)
+		}
+	}
+}

@@ -1,0 +1,90 @@
+package report
+
+import (
+	"context"
+	"slices"
+	"time"
+
+	"github.com/skshohagmiah/clusterkit/hooks"
+	"github.com/skshohagmiah/clusterkit/hooks/failures"
+	"github.com/skshohagmiah/clusterkit/hooks/ownership"
+	"github.com/skshohagmiah/clusterkit/hooks/workloads"
+	"github.com/skshohagmiah/clusterkit/internal/node/membership"
+	"github.com/skshohagmiah/clusterkit/internal/tablehost"
+	"github.com/skshohagmiah/clusterkit/internal/topology"
+	"github.com/skshohagmiah/clusterkit/internal/transport/mesh"
+	"github.com/skshohagmiah/clusterkit/internal/util/wakeup"
+	"github.com/skshohagmiah/clusterkit/raftstore/fsm"
+	"github.com/skshohagmiah/clusterkit/raftstore/propose"
+)
+
+// problemInterval is the time between two checks of a node's own problems, and so the least time between two reports.
+const problemInterval = time.Second
+
+// ReportProblems keeps Node.Problems of this process current, until ctx is done.
+//
+// Suppose that a job fails on node-3, and an operator asks node-1. Only node-3 knows of the fault, so it commits a
+// report, as it does for an impairment. A healthy node commits nothing.
+func (r *Reporter) ReportProblems(ctx context.Context) error {
+	var reported time.Time
+	for wakeup.Sleep(ctx, problemInterval) {
+		t := r.Ownership.Topology()
+		if !membership.IsRegistered(t, r.Self) || !r.Proposer.Peers.HasQuorum() {
+			continue // The node does not know which of its peers are active, and could not commit a report.
+		}
+		committed, current := t.Node(r.Self.ID).Problems, r.Problems.Current(t)
+		if !failures.NeedsReport(committed, current, time.Since(reported)) {
+			continue
+		}
+		attemptCtx, cancel := context.WithTimeout(ctx, propose.AttemptTimeout)
+		report := fsm.ReportProblems{Node: r.Self.ID, Incarnation: r.Self.Incarnation, Problems: current}
+		if _, err := r.Proposer.Propose(attemptCtx, report); err == nil { // After an error, the next check tries again.
+			reported = time.Now()
+		}
+		cancel()
+	}
+	return nil
+}
+
+// Problems has the parts of a node that can keep failing.
+// Set the exported fields before the first call. Its methods are safe for concurrent use.
+type Problems struct {
+	Ownership   *ownership.Manager
+	Workloads   *workloads.Set
+	NodeID      string
+	Hooks       *hooks.Dispatcher
+	Connections *mesh.Connections
+	Tables      func() tablehost.Service // returns nil without tables
+	Peers       func() *mesh.Directory   // returns nil until the node has found its cluster
+}
+
+// Current returns what keeps failing on this node, as far as it fits into Node.Problems.
+func (p *Problems) Current(t *topology.Topology) (problems []topology.ServiceProblem) {
+	if tables := p.Tables(); tables != nil {
+		for _, problem := range tables.MachineProblems() {
+			problem.Error = failures.PrintableError(problem.Error)
+			problems = append(problems, problem)
+		}
+	}
+	problems = slices.Concat(problems, p.Hooks.Problems(), p.Ownership.Problems(), p.Workloads.JobProblems())
+	self, disconnected := p.NodeID, p.Connections.Disconnected()
+	for _, peer := range disconnected {
+		problems = append(problems, topology.ServiceProblem{Kind: topology.ProblemDisconnected, Node: self, Peer: peer})
+	}
+	isExplained := func(path failures.Path) bool {
+		hasEnded := !t.Active(path.Peer) || t.Node(path.Peer).Incarnation != path.Incarnation
+		return hasEnded || slices.Contains(disconnected, path.Peer)
+	}
+	problems = append(problems, p.Workloads.Forwards.Problems(time.Now(), self, isExplained)...)
+	if peers := p.Peers(); peers != nil && peers.Store.IsLeader() {
+		leases := peers.Leases.Load()
+		if warning := leases.Durations().Warning(); warning != "" {
+			problem := topology.ServiceProblem{Kind: topology.ProblemLeaseGrowing, Node: self, Error: warning}
+			if slow := t.NodeByUUID(leases.SlowNode()); slow != nil {
+				problem.Peer = slow.ID
+			}
+			problems = append(problems, problem)
+		}
+	}
+	return problems[:min(len(problems), topology.MaxNodeProblems)]
+}

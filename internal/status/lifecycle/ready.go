@@ -1,0 +1,433 @@
+package lifecycle
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"log/slog"
+	"slices"
+	"strings"
+	"sync/atomic"
+	"time"
+
+	"github.com/skshohagmiah/clusterkit/hooks/ownership"
+	ckhttp "github.com/skshohagmiah/clusterkit/http"
+	"github.com/skshohagmiah/clusterkit/internal/config"
+	"github.com/skshohagmiah/clusterkit/internal/node/membership"
+	"github.com/skshohagmiah/clusterkit/internal/status/health"
+	"github.com/skshohagmiah/clusterkit/internal/tablehost"
+	"github.com/skshohagmiah/clusterkit/internal/topology"
+	"github.com/skshohagmiah/clusterkit/internal/transport/mesh"
+	"github.com/skshohagmiah/clusterkit/internal/util/wakeup"
+	"github.com/skshohagmiah/clusterkit/raftstore"
+)
+
+// Readiness decides whether a node can serve requests, and explains why not. Its methods are safe for concurrent use.
+type Readiness struct {
+	Config    *config.Config
+	Logger    *slog.Logger
+	Lifetime  context.Context // canceled when the node terminates
+	Tracker   *Tracker
+	Ownership *ownership.Manager
+	Tables    func() tablehost.Service // returns nil without tables
+	// Peers returns nil until the node has found its cluster. The node sets Log and Identity before that ends.
+	Peers    func() *mesh.Directory
+	Log      *Log
+	Identity *raftstore.Identity
+	// RegistrationError is the error of the latest registration attempt, if it was logged as a warning.
+	RegistrationError atomic.Pointer[string]
+
+	isolated  atomic.Bool            // set by WatchIsolation
+	joinError atomic.Pointer[string] // the error of the latest failed join attempt
+	wasReady  atomic.Bool            // true once all checks have passed
+	isLeaving atomic.Bool            // follows IntentLeave, and outlasts the removal of the node's record
+	// lastCopyWait is when this node, having started empty, last found that it has to wait for a copy.
+	lastCopyWait atomic.Pointer[time.Time]
+}
+
+// Ready returns the checks behind GET /ready. The node can serve requests if all of them pass.
+func (r *Readiness) Ready() []ckhttp.Check {
+	if r.IsIsolated() {
+		detail := "too few nodes in InitialMembers can be reached: they may be waiting until this node is ready"
+		if peers := r.Peers(); peers != nil {
+			if wait := peers.QuorumWait(); wait.Needed > 0 {
+				detail += "; " + wait.String()
+			}
+		}
+		return []ckhttp.Check{{Name: "member", OK: true, Detail: detail}}
+	}
+	checks := r.Checks()
+	if allPass(checks) {
+		r.Log.logReady()
+		r.wasReady.Store(true)
+	}
+	return checks
+}
+
+// Observe updates the node's state after it has published t. self is the node's record.
+func (r *Readiness) Observe(t *topology.Topology, self *topology.Node) {
+	r.Tracker.Apply(topologyEvent(t, self))
+	if listed := t.NodeByUUID(self.UUID); listed != nil {
+		r.isLeaving.Store(listed.Intent == topology.IntentLeave)
+	}
+}
+
+// WasReady reports whether all checks of Ready have ever passed.
+func (r *Readiness) WasReady() bool { return r.wasReady.Load() }
+
+// IsIsolated reports whether Ready passes only so that the other nodes can start; see WatchIsolation.
+func (r *Readiness) IsIsolated() bool { return r.isolated.Load() }
+
+// ExpectsCalls reports whether the node has been ready, and is neither leaving nor stopping.
+func (r *Readiness) ExpectsCalls() bool {
+	return r.wasReady.Load() && !r.isLeaving.Load() && r.Tracker.State().IsRunning()
+}
+
+// allPass reports whether every check passes.
+func allPass(checks []ckhttp.Check) bool {
+	return !slices.ContainsFunc(checks, func(c ckhttp.Check) bool { return !c.OK })
+}
+
+// Checks evaluates the checks of Ready, without recording that the node has been ready.
+func (r *Readiness) Checks() []ckhttp.Check {
+	// Read the state first. The topology is then at least as recent as the one that caused the state.
+	current := r.Tracker.State()
+	t := r.Ownership.Topology()
+	peers := r.Peers()
+	serving := t.Bootstrapped() && (r.Peers().HasQuorum() || r.Config.OnQuorumLoss == config.Serve)
+	return []ckhttp.Check{
+		r.memberCheck(current, peers), leaderCheck(peers, serving), r.replicasCheck(peers, t), servedCheck(t, serving),
+	}
+}
+
+// memberCheck passes only in StateMember. peers is nil until the node has found its cluster.
+func (r *Readiness) memberCheck(current State, peers *mesh.Directory) ckhttp.Check {
+	check := ckhttp.Check{Name: "member"}
+	switch current {
+	case StateMember:
+		check.OK = true
+	case StateNew, StateJoining:
+		check.Detail = r.describeJoining(peers)
+	case StateLeaving:
+		check.Detail = "the node is drained and is leaving the cluster"
+	case StateStopping, StateStopped:
+		check.Detail = "the node is stopping"
+	case StateExited:
+		check.Detail = "the node has terminated"
+	}
+	return check
+}
+
+// describeJoining explains why the node is not a member yet.
+func (r *Readiness) describeJoining(peers *mesh.Directory) string {
+	detail := "the node is not a member yet"
+	lastError := r.joinError.Load()
+	if peers != nil {
+		lastError = r.RegistrationError.Load()
+		if r.Identity.Incarnation() > 1 {
+			detail = "the node has not rejoined its cluster yet"
+		}
+	}
+	if lastError != nil {
+		detail += ": " + *lastError
+	}
+	return detail
+}
+
+// leaderCheck passes while the node knows a leader and may serve. Without a quorum it names the missing voters.
+func leaderCheck(peers *mesh.Directory, serving bool) ckhttp.Check {
+	check := ckhttp.Check{Name: "leader", Detail: "no Raft leader is known"}
+	if peers == nil {
+		return check
+	}
+	leader, _ := peers.Store.Leader()
+	wait := peers.QuorumWait()
+	switch {
+	case wait.Needed > 0:
+		check.Detail = wait.String()
+	case leader == "": // Keep the default detail.
+	case !serving:
+		check.Detail = "no quorum has confirmed a lease for this node: it serves nothing"
+	default:
+		check.OK = true
+		check.Detail = ""
+	}
+	return check
+}
+
+// ExplainNoQuorum says why a node that holds no lease has no cluster or no leader.
+func (r *Readiness) ExplainNoQuorum() string {
+	peers := r.Peers()
+	cause := leaderCheck(peers, false).Detail
+	if check := r.memberCheck(r.Tracker.State(), peers); !check.OK {
+		return check.Detail + "; " + cause
+	}
+	return cause
+}
+
+// replicasCheck passes when the node's replicas are in-sync, and its state machines work. Once the node has been ready,
+// the check always passes, so that a later rebalance or fault does not take the node out of service.
+func (r *Readiness) replicasCheck(peers *mesh.Directory, t *topology.Topology) ckhttp.Check {
+	check := ckhttp.Check{Name: "replicas_in_sync"}
+	switch {
+	case r.wasReady.Load(): // The check passes.
+	case !t.Bootstrapped():
+		check.Detail = "the node has not loaded the partition map yet"
+	default:
+		// A new node may replace another one, but only in the roles that it accepts.
+		isNewNode := peers != nil && r.Identity.Incarnation() == 1
+		isNewOwner, isNewVoter := isNewNode && !r.Config.ForwardOnly, isNewNode && !r.Config.NonVoter
+		check.Detail = PendingReplicaWork(t, r.Config.NodeID, isNewOwner)
+		if isNewOwner || r.Config.Storage == topology.StorageVolatile || hasEmptiedReplica(t, r.Config.NodeID) {
+			check.Detail = r.outlastCrashedSource(peers, t, check.Detail)
+		}
+		if tables := r.Tables(); tables != nil {
+			check.Detail = cmp.Or(tables.ReadyObstacle(), check.Detail)
+		}
+		if check.Detail == "" && isNewVoter && mustWaitForVote(t, r.Config.NodeID, peers.Store.Consensus().Voters) {
+			check.Detail = "the node has no vote yet, and the quorum cannot survive the loss of another voter"
+		}
+	}
+	check.OK = check.Detail == ""
+	return check
+}
+
+func hasEmptiedReplica(t *topology.Topology, nodeID string) bool {
+	return slices.ContainsFunc(t.Partitions, func(p *topology.Partition) bool {
+		r := p.Replica(nodeID)
+		return r != nil && r.Emptied
+	})
+}
+
+// outlastCrashedSource extends the wait of a node that has started empty, if a partition goes offline during it.
+// pending is the result of PendingReplicaWork, which ignores such a partition.
+//
+// Suppose that the last old pod crashes while it is being copied. If this node became ready, the rollout would delete
+// that pod's disk. The node therefore gives it HealAfter to return, but no longer, so that readiness cannot deadlock.
+// It does not wait for a node that it has never seen: after a power failure, that node may be the next to start.
+func (r *Readiness) outlastCrashedSource(peers *mesh.Directory, t *topology.Topology, pending string) string {
+	if pending != "" {
+		r.lastCopyWait.Store(new(time.Now()))
+		return pending
+	}
+	isUnseen := func(nodeID string) bool {
+		_, seen := peers.Gossip.Member(t.Node(nodeID).UUID)
+		return !seen
+	}
+	lostSource := func(g topology.OfflineGroup) bool { return !slices.ContainsFunc(g.AwaitedNodes, isUnseen) }
+	last := r.lastCopyWait.Load()
+	if peers != nil && last != nil && time.Since(*last) < t.Settings.WithDefaults().HealAfter &&
+		slices.ContainsFunc(t.OfflinePartitions(), lostSource) {
+		return "partitions are offline, and cannot be copied: start their nodes"
+	}
+	return ""
+}
+
+// servedCheck fails while this node may serve no partition. Offline partitions appear in the
+// detail but do not fail the check. Otherwise nodes that start in sequence would wait for each other.
+func servedCheck(t *topology.Topology, serving bool) ckhttp.Check {
+	check := ckhttp.Check{Name: "partitions_served", OK: serving}
+	if !serving {
+		check.Detail = "the node serves no partitions until a quorum confirms it"
+		return check
+	}
+	var offline []string
+	for _, problem := range health.Offline(t) {
+		offline = append(offline, problem.String())
+	}
+	check.Detail = strings.Join(offline, "\n")
+	return check
+}
+
+// PendingReplicaWork describes what a starting node waits for before it is ready, or returns "".
+//
+// Every node waits for its own replicas. An owner with a new DataDir also waits until no partition lacks a spare copy,
+// because a rollout deletes an old node as soon as this one is ready. A restarted node replaces no other node, so it
+// skips that wait, unless the restart has interrupted it or has lost volatile data.
+func PendingReplicaWork(t *topology.Topology, nodeID string, isNewOwner bool) string {
+	self := t.Node(nodeID)
+	isNewOwner = isNewOwner || (self != nil && self.Newcomer)
+	lacksHook := self != nil && t.NeedsCopyHook(self)
+	var waiting []*topology.Partition
+	for _, p := range t.Partitions {
+		local := p.Replica(nodeID)
+		isInSync := local != nil && local.State == topology.ReplicaInSync
+		switch {
+		case p.Primary == "" && (isInSync || isNewOwner) && t.CanElect(p):
+			return p.ID + " is about to be served by its newest copy"
+		case p.Primary == "": // The partition waits for other nodes, which must not block this one.
+		case local != nil && local.HasBadData(): // The node's other replicas keep serving during the repair.
+		case local != nil && local.NeedsCopy() && lacksHook:
+			return topology.ReasonNoCopyHook
+		case local != nil && local.NeedsCopy() && !local.CopyFailed(),
+			isNewOwner && t.LacksSpareCopy(p):
+			waiting = append(waiting, p)
+		}
+	}
+	if len(waiting) == 0 {
+		return ""
+	}
+	return fmt.Sprintf("%d of %d partitions need a copy before another node may stop: %s",
+		len(waiting), len(t.Partitions), describeCopies(t, waiting))
+}
+
+// describeCopies names one copy of the given partitions. It prefers a failed one, because that may need an operator.
+func describeCopies(t *topology.Topology, partitions []*topology.Partition) string {
+	var running, waiting string
+	for _, p := range partitions {
+		for _, r := range p.Replicas {
+			switch {
+			case !t.Active(r.Node):
+			case r.CopyFailed():
+				return fmt.Sprintf("the copy of %s to %s has failed, and will be retried; see that node's log",
+					p.ID, r.Node)
+			case r.State == topology.ReplicaLearner && running == "":
+				running = p.ID + " is still copying to " + r.Node
+			case r.State == topology.ReplicaOut && waiting == "":
+				waiting = p.ID + " waits for its copy to " + r.Node + "; if that lasts, see that node's log"
+			}
+		}
+	}
+	return cmp.Or(running, waiting, "none is copying; if that lasts, check the disk space with clusterkit status")
+}
+
+// mustWaitForVote reports whether the node is not a voter while the loss of one more voter would
+// break the quorum. A rolling replacement of machines must not continue until the node has a vote.
+func mustWaitForVote(t *topology.Topology, nodeID string, voters []string) bool {
+	liveVoters := 0
+	for _, uuid := range voters {
+		n := t.NodeByUUID(uuid)
+		switch {
+		case n == nil:
+		case n.ID == nodeID:
+			return false
+		case n.Stays():
+			liveVoters++
+		}
+	}
+	return t.EffectiveSettings().MaxVoters > 1 && liveVoters-1 <= len(voters)/2
+}
+
+// Poll calls Ready, so that the node logs "node is ready" even if no probe calls it.
+//
+// Once Ready has passed, it never checks the node's replicas again. A node that has just registered
+// has no replicas yet, so it could pass too early. The checks must therefore pass twice in a row
+// before Poll calls Ready. The longer they fail, the less often they run, because many nodes may be waiting like this.
+func (r *Readiness) Poll(ctx context.Context) error {
+	started, passedBefore := time.Now(), false
+	for delay := lifecyclePollInterval; !r.wasReady.Load() && wakeup.Sleep(ctx, delay); {
+		passed := allPass(r.Checks())
+		delay = lifecyclePollInterval
+		if !passed {
+			delay = min(max(delay, time.Since(started)/4), time.Second)
+		}
+		if passed && passedBefore {
+			r.Ready()
+		}
+		passedBefore = passed
+	}
+	return nil
+}
+
+const (
+	// isolationTimeout is how long a starting node must see too few peers for a quorum to count as isolated.
+	// It finds reachable peers sooner than that.
+	isolationTimeout = 2 * time.Second
+	// leaderlessTimeout is how long a starting node without storage expects the voters that it sees to elect a leader.
+	leaderlessTimeout = 10 * time.Second
+	// isolationPollInterval is how often a starting node checks for peers.
+	isolationPollInterval = 100 * time.Millisecond
+)
+
+// WatchIsolation tracks whether a node in InitialMembers is isolated, until it first becomes a member.
+//
+// A node is isolated if it sees too few peers for a quorum. It then reports itself as ready. An orchestrator may
+// start the next node, or publish a node's DNS name, only after that node is ready. Without this exception, the nodes
+// would deadlock.
+//
+// Nodes without storage give up their votes when they stop. One that has stopped early may thus see all the voters that
+// it remembers, while the only real voter has yet to start. It also counts as isolated if no leader appears.
+func (r *Readiness) WatchIsolation(ctx context.Context) error {
+	isolated := &r.isolated
+	defer isolated.Store(false)
+	started := time.Now()
+	lastSawQuorum := started
+	for wakeup.Sleep(ctx, isolationPollInterval) {
+		if peers := r.Peers(); peers != nil {
+			leader, _ := peers.Store.Leader()
+			if leader != "" && membership.IsRegistered(r.Ownership.Topology(), peers.Self) {
+				return nil
+			}
+			hasStaleVoters := r.Config.Storage == topology.StorageNone && leader == "" &&
+				time.Since(started) >= leaderlessTimeout
+			// An isolated node keeps that status when it sees a quorum. Its DNS name must stay
+			// published until the cluster has formed.
+			if peers.HasLivePeer() && peers.QuorumWait().Needed == 0 && !hasStaleVoters && !isolated.Load() {
+				lastSawQuorum = time.Now()
+			}
+		}
+		isolated.Store(time.Since(lastSawQuorum) >= isolationTimeout)
+	}
+	return nil
+}
+
+// readyPollInterval is how often WaitReady evaluates the readiness checks. It polls because
+// the checks also depend on the Raft leader and the voters, whose changes wake no subscriber.
+const readyPollInterval = 20 * time.Millisecond
+
+// WaitReady blocks until every check of Ready passes, the node stops, or ctx is done.
+func (r *Readiness) WaitReady(ctx context.Context) error {
+	poll := time.NewTicker(readyPollInterval)
+	defer poll.Stop()
+	for {
+		if current := r.Tracker.State(); current.WasStopCalled() || current.IsTerminated() {
+			if err := r.Tracker.Err(); err != nil {
+				return err
+			}
+			return ownership.ErrStopped
+		}
+		failures := DescribeFailures(r.Ready())
+		if failures == "" {
+			return nil
+		}
+		if err := ctx.Err(); err != nil {
+			return fmt.Errorf("clusterkit: node is not ready: %s: %w", failures, err)
+		}
+		select {
+		case <-poll.C:
+		case <-ctx.Done():
+		case <-r.Lifetime.Done():
+		}
+	}
+}
+
+// DescribeFailures lists the failing checks on one line. It returns "" if all checks pass.
+func DescribeFailures(checks []ckhttp.Check) string {
+	var failures []string
+	for _, check := range checks {
+		if check.OK {
+			continue
+		}
+		failure := check.Name
+		if check.Detail != "" {
+			failure += " (" + strings.ReplaceAll(check.Detail, "\n", "; ") + ")"
+		}
+		failures = append(failures, failure)
+	}
+	return strings.Join(failures, ", ")
+}
+
+// RecordJoinFailure logs a failed join and saves the error for Ready. Early failures are logged at
+// debug level, because nodes that start together must wait for the bootstrap node.
+func (r *Readiness) RecordJoinFailure(err error, waited time.Duration) {
+	if r.Lifetime.Err() != nil {
+		return // The attempt failed because the node was stopped.
+	}
+	message := err.Error()
+	r.joinError.Store(&message)
+	level := slog.LevelWarn
+	if waited < membership.JoinWarningDelay {
+		level = slog.LevelDebug
+	}
+	r.Logger.Log(r.Lifetime, level, "cannot join the cluster yet, retrying", "error", err)
+}

@@ -1,0 +1,224 @@
+// Package leadership turns the evidence of gossip and leases into elections and changes of voters.
+// It is not public API.
+//
+// Suppose that the leader crashes. Gossip sees its connections close, and wakes [Keeper.RunElector] on each voter. One
+// of them campaigns without waiting for Raft's timeout; election.Elector decides which. On the winner,
+// [Keeper.ReconcileVoters] later gives the lost vote to another node.
+package leadership
+
+import (
+	"context"
+	"log/slog"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/skshohagmiah/clusterkit/gossip"
+	"github.com/skshohagmiah/clusterkit/internal/topology"
+	"github.com/skshohagmiah/clusterkit/internal/transport/mesh"
+	"github.com/skshohagmiah/clusterkit/internal/transport/peer"
+	"github.com/skshohagmiah/clusterkit/internal/util/wakeup"
+	"github.com/skshohagmiah/clusterkit/raftstore"
+	"github.com/skshohagmiah/clusterkit/raftstore/election"
+	"github.com/skshohagmiah/clusterkit/raftstore/lease"
+	"github.com/skshohagmiah/clusterkit/raftstore/propose"
+)
+
+const (
+	// voterReconcileInterval is how often an otherwise idle leader checks the Raft configuration.
+	voterReconcileInterval = time.Second
+	// crashReportTimeout limits the delivery of a crash report. A later report would be stale.
+	crashReportTimeout = time.Second
+	// voterCrashReportDelay is how long a witness waits before it reports the crash of a voter.
+	// It covers one election and one commit.
+	voterCrashReportDelay = 100 * time.Millisecond
+	// nonVoterCrashReportDelay replaces that delay on a witness that does not vote. Every node witnesses the crash of a
+	// voter, so in a large cluster these reports would slow down a failover that is merely late.
+	nonVoterCrashReportDelay = time.Second
+)
+
+// Keeper does one node's part in keeping a leader and voters.
+// Set the exported fields before the first call. Its methods are safe for concurrent use.
+type Keeper struct {
+	Self           *topology.Node
+	Store          *raftstore.Store
+	Gossip         *gossip.Gossip
+	Leases         *lease.Leases
+	Port           *peer.Port
+	Client         *peer.Client
+	Peers          *mesh.Directory
+	Proposer       *propose.Proposer
+	ClusterChanged *wakeup.Set
+	Logger         *slog.Logger
+}
+
+// ReconcileVoters keeps the Raft configuration consistent with the topology while this node is the leader.
+func (k *Keeper) ReconcileVoters(ctx context.Context) error {
+	changed, unsubscribe := k.ClusterChanged.Subscribe()
+	defer unsubscribe()
+	timer := time.NewTimer(voterReconcileInterval)
+	defer timer.Stop()
+	for {
+		if k.Store.IsLeader() {
+			timer.Reset(voterReconcileInterval)
+			if err := k.Store.ReconcileVoters(ctx, k.liveness()); err != nil && ctx.Err() == nil {
+				k.Logger.Debug("voters not reconciled", "error", err)
+			}
+		}
+		select {
+		case <-changed:
+		case <-timer.C:
+		case <-ctx.Done():
+			return nil
+		}
+	}
+}
+
+// liveness returns a snapshot of which nodes are alive. A node is alive if it renews its lease, or
+// if gossip reports it as alive.
+func (k *Keeper) liveness() func(uuid string) bool {
+	alive := make(map[string]bool)
+	for _, n := range k.Store.Topology().Nodes {
+		gossiped, _ := k.Gossip.Member(n.UUID)
+		alive[n.UUID] = k.Leases.StateOf(n).Renewing || gossiped.State == topology.MemberAlive
+	}
+	return func(uuid string) bool { return alive[uuid] }
+}
+
+// TransferLeadership hands the Raft leadership to another voter, and logs a failure.
+func (k *Keeper) TransferLeadership(ctx context.Context) {
+	if err := k.Store.TransferLeadership(ctx); err != nil {
+		k.Logger.Warn("leadership was not handed over", "error", err)
+	}
+}
+
+// ReportCrash sends a crash that this node witnessed to all voters, because any of them may
+// be the next leader. Voters detect each other's crashes directly, so a voter's crash is reported
+// only if they seem to have missed it. Reports from all witnesses would take CPU from the failover.
+func (k *Keeper) ReportCrash(ctx context.Context, crash topology.CrashReport) {
+	if slices.Contains(k.Store.Voters(), crash.UUID) {
+		delay := nonVoterCrashReportDelay
+		if k.Store.IsVoter() {
+			delay = voterCrashReportDelay
+		}
+		wakeup.Sleep(ctx, delay)
+		if n := k.Peers.Topology().NodeByUUID(crash.UUID); n != nil && n.State != topology.NodeActive {
+			return
+		}
+	}
+	ctx, cancel := context.WithTimeout(ctx, crashReportTimeout)
+	defer cancel()
+	var reports sync.WaitGroup
+	for _, server := range k.Store.Servers() {
+		if server.UUID == k.Self.UUID || server.UUID == crash.UUID {
+			continue
+		}
+		reports.Go(func() {
+			_ = k.Client.Crash(ctx, k.Peers.ServerAddr(server), crash) // Other witnesses also report the crash.
+		})
+	}
+	reports.Wait()
+}
+
+// Crash implements peer.Handler. It passes a crash report on to gossip. A remote caller must be
+// the node that witnessed the crash.
+func (k *Keeper) Crash(ctx context.Context, crash topology.CrashReport) error {
+	if caller, isRemote := peer.CallerOf(ctx); isRemote {
+		if err := k.Peers.AuthenticateCaller(caller, crash.Witness); err != nil {
+			return err
+		}
+	}
+	k.Gossip.Report(crash)
+	return nil
+}
+
+// SpareDelay is how long a voter waits after a change before it opens spare connections. The change may be a
+// failover or a wave of joins, which need the CPU more.
+const SpareDelay = time.Second
+
+// KeepSpares prepares a voter for becoming the leader: it keeps spare connections to the active nodes that do not vote.
+// The few connections to voters are dialed when needed, because a spare that has silently broken would delay a quorum.
+func (k *Keeper) KeepSpares(ctx context.Context) error {
+	changed, unsubscribe := k.Store.Subscribe()
+	defer unsubscribe()
+	for wakeup.Sleep(ctx, SpareDelay) {
+		var targets []peer.SpareTarget
+		if voters := k.Store.Voters(); slices.Contains(voters, k.Self.UUID) {
+			for _, n := range lease.ActiveNodes(k.Store.Topology()) {
+				if !slices.Contains(voters, n.UUID) {
+					targets = append(targets, peer.SpareTarget{Addr: n.Addr, Registration: n.Registration})
+				}
+			}
+		}
+		if complete := k.Port.KeepSpares(ctx, targets); complete {
+			wakeup.Wait(ctx, changed)
+		}
+	}
+	return nil
+}
+
+// preVoteTimeout limits one round of pre-vote requests.
+const preVoteTimeout = time.Second
+
+// RunElector executes the decisions of an election.Elector until ctx is canceled.
+func (k *Keeper) RunElector(ctx context.Context) error {
+	changed, unsubscribe := k.ClusterChanged.Subscribe()
+	defer unsubscribe()
+	timer := time.NewTimer(0)
+	defer timer.Stop()
+	started := time.Now()
+	elector := election.Elector{Self: k.Self.UUID}
+	for {
+		select {
+		case <-ctx.Done():
+			return nil
+		case <-changed:
+		case <-timer.C:
+		}
+		// Read the term before the leader, so that a decision about an old leader never applies
+		// to a newer term.
+		term := k.Store.Term()
+		action, recheckAfter := elector.Next(k.observeElection(term, started))
+
+		var err error
+		switch action {
+		case election.Campaign:
+			_, err = k.Store.CampaignInTerm(ctx, term)
+		case election.PreVote:
+			timeout := preVoteTimeout
+			if leader, _ := k.Store.Leader(); leader != "" && !k.Leases.PingsStopped(term) {
+				timeout = lease.FastRoundTrip // The leader is only slow, so its successor must be faster.
+			}
+			preVoteCtx, cancel := context.WithTimeout(ctx, timeout)
+			_, err = k.Store.PreVote(preVoteCtx)
+			cancel()
+		}
+		if err != nil {
+			k.Logger.Debug("campaign failed", "error", err)
+		}
+		if recheckAfter > 0 {
+			timer.Reset(recheckAfter)
+		}
+	}
+}
+
+// observeElection collects the input of the Elector. It runs on every node after every change,
+// so it looks up only the voters and the leader in gossip.
+func (k *Keeper) observeElection(term uint64, started time.Time) election.Observation {
+	leader, _ := k.Store.Leader()
+	voters := k.Store.Voters()
+	var members []topology.Member
+	for _, uuid := range append(slices.Clip(voters), leader) {
+		if gossiped, ok := k.Gossip.Member(uuid); ok {
+			members = append(members, gossiped)
+		}
+	}
+	return election.Observation{
+		Now:          time.Since(started),
+		Leader:       leader,
+		LeaderSilent: k.Leases.LeaderSilent(term),
+		Lease:        k.Leases.Durations().Current,
+		Voters:       voters,
+		Members:      members,
+	}
+}
