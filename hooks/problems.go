@@ -72,7 +72,7 @@ func (d *Dispatcher) isRevocationOverdue(index int) bool {
 		limit = min(limit, slowHook[topology.RoleRevoked])
 	}
 	// A hook may be waiting to send acknowledged changes, which the successor is known to lack.
-	if self.Electable() && self.FailsToReplicate() {
+	if self.CanServe() && self.FailsToReplicate() {
 		return false
 	}
 	hasRefused := progress.current == progress.assigned && progress.attempts > 1

@@ -55,7 +55,7 @@ func drainProgress(t *topology.Topology, n *topology.Node) any {
 	primaries, replicas := t.ReplicaCounts(n.ID)
 	progress := map[string]any{
 		"node": n.ID, "intent": string(n.Intent), "primaries_left": primaries, "replicas_left": replicas,
-		"done": replicas == 0 && !n.InService(),
+		"done": replicas == 0 && !n.CanKeepReplicas(),
 	}
 	if shortage := health.RoomShortage(t); shortage != "" && replicas > 0 {
 		progress["blocked"] = shortage

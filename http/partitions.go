@@ -246,7 +246,7 @@ func balanceOf(t *topology.Topology) balance {
 	b := balance{nodes: nodeLoads(t)}
 	var primaries, replicas, weights []int
 	for _, n := range t.Nodes {
-		if n.Eligible() {
+		if n.CanTakeReplicas() {
 			primaries = append(primaries, b.nodes[n.ID].Primaries)
 			replicas = append(replicas, b.nodes[n.ID].Replicas)
 			weights = append(weights, max(n.Weight, 1))

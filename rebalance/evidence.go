@@ -99,11 +99,11 @@ func (f findings) addUnreachable(t *topology.Topology) {
 func (f findings) addMissedWrites(t *topology.Topology) {
 	accusersOf, isFailing := findAccusers(t)
 	all := t.PrimariesOf(func(r *topology.Replica) bool { return accusersOf[r.Node] != nil })
-	peers := t.InServiceCount() - 1
+	peers := t.KeeperCount() - 1
 	unconfirmed := make(map[string]int) // by accuser
 	for id, accusers := range accusersOf {
 		n := t.Node(id)
-		isKnownBad := n.IsUnfit() && !n.IsIsolated() // That one may receive well.
+		isKnownBad := n.Suspension.IsUnfit() && !n.IsIsolated() // That one may receive well.
 		servesOthers := len(all[id]) > 1 && !n.Impaired()
 		isUnconfirmed := len(accusers) == 1 && n.HasOwnStore() && (servesOthers || !isKnownBad)
 		// If the trouble has followed the roles, a second suspect would only send them back. That is not the case
@@ -247,7 +247,7 @@ func compareWithPeers(t *topology.Topology, n *topology.Node, job topology.Workl
 	better, total := 0, 0
 	for _, peer := range t.Nodes {
 		runsJob := peer.Declares(job) || (job == promotion && !peer.ForwardOnly)
-		if !peer.InService() || !runsJob {
+		if !peer.CanKeepReplicas() || !runsJob {
 			continue
 		}
 		total++

@@ -15,13 +15,13 @@ func planHandovers(in *Input) []fsm.Command {
 	for _, p := range t.Partitions {
 		primary, damaged := t.Node(p.Primary), hasDamagedPrimary(p)
 		switch {
-		case primary == nil || (fsm.CanStayPrimary(primary) && !damaged):
+		case primary == nil || (primary.CanStayPrimary() && !damaged):
 		case p.Move == nil && damaged:
 			cmds = append(cmds, picker.handOver(p, topology.ReasonHeal)...)
 		case p.Move == nil:
 			cmds = append(cmds, picker.handOver(p, topology.ReasonDrain)...)
 		case p.Move.Stage != topology.StagePrepare:
-		case (damaged || !primary.Stays() || primary.IsUnfit()) && picker.pick(p) != nil:
+		case (damaged || !primary.Stays() || primary.Suspension.IsUnfit()) && picker.pick(p) != nil:
 			// A copy can take hours, and the role cannot move until it ends.
 			cmds = append(cmds, fsm.MoveAbort{Partition: p.Index, Session: p.Move.Session})
 		}
@@ -67,9 +67,9 @@ func (s *successorPicker) pick(p *topology.Partition) *topology.Node {
 			return false
 		case primary.Damaged() && fsm.CanServeAllKeys(s.topo, r):
 			return true
-		case primary.Damaged() && fsm.CanStayPrimary(primaryNode):
+		case primary.Damaged() && primaryNode.CanStayPrimary():
 			return false
 		}
-		return fsm.CanBecomePrimary(n) || fsm.IsRefuge(n, primaryNode)
+		return n.CanBecomePrimary() || fsm.IsRefuge(n, primaryNode)
 	})
 }

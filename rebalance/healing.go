@@ -4,7 +4,6 @@ import (
 	"time"
 
 	"github.com/skshohagmiah/clusterkit/internal/topology"
-	"github.com/skshohagmiah/clusterkit/raftstore/fsm"
 )
 
 // When healing starts
@@ -105,7 +104,7 @@ func canSpareNodes(t *topology.Topology, nodeIDs map[string]bool) bool {
 		switch {
 		case nodeIDs[n.ID]:
 			allZones[n.Zone] = true
-		case fsm.AcceptsReplicas(n):
+		case n.CanTakeReplicas() && n.Stays():
 			others++
 			otherZones[n.Zone], allZones[n.Zone] = true, true
 		}

@@ -250,14 +250,15 @@ func Observe(m Memory, t *topology.Topology, now time.Duration) Memory {
 		if isFullOrRecovering(m, t, n) {
 			record(diskFullFact(n))
 		}
-		if !n.Electable() {
+		if !n.CanServe() {
 			record(storeDownFact(n))
 		}
 		if n.RestartTTL > 0 {
 			record(restartFact(n))
 		}
 		joined := joinedFact(n)
-		if _, hasJoined := m[joined]; hasJoined || (len(holdsReplicas) > 0 && !holdsReplicas[n.ID] && n.Eligible()) {
+		_, hasJoined := m[joined]
+		if hasJoined || (len(holdsReplicas) > 0 && !holdsReplicas[n.ID] && n.CanTakeReplicas()) {
 			record(joined)
 		}
 	}

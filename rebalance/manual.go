@@ -36,13 +36,13 @@ func ManualMove(t *topology.Topology, partition, from, to string) (fsm.MoveStart
 		return invalidMove("to: the disk of node %q is full: free some space first", to)
 	case target.ForwardOnly:
 		return invalidMove("to: node %q has ForwardOnly, so it owns no partitions: choose another node", to)
-	case !target.Eligible():
+	case !target.CanTakeReplicas():
 		return invalidMove("to: node %q is %s, with intent %q: it accepts no new replicas",
 			to, target.State, target.Intent)
-	case !t.CanHold(p, target):
+	case t.LacksStoreFor(p, target):
 		return invalidMove("to: the program of node %q declares no store, so it would lose the data: "+
 			"choose another node", to)
-	case from == p.Primary && !fsm.CanBecomePrimary(target):
+	case from == p.Primary && !target.CanBecomePrimary():
 		return invalidMove("to: node %q is about to restart, or suspended: "+
 			"it cannot become primary until it is stable", to)
 	case targetReplica == nil && t.SizeOf(p) > t.DiskUsage().Room(target, topology.WatermarkLow):

@@ -147,7 +147,7 @@ func planCopyFailures(in *Input, out *Output) (cmds []fsm.Command) {
 		b := backoffs[backoffKeyOf(f, p.Replica(node))]
 		switch n := t.Node(node); {
 		case p.Replica(node).CopyFailed():
-		case !n.Electable() && in.hasHeldFor(storeDownFact(n), limit, out):
+		case !n.CanServe() && in.hasHeldFor(storeDownFact(n), limit, out):
 			fail(f, node, "its store has been down for %v (HealAfter)", limit)
 		case b.earlier+b.pause >= limit && in.hasReached(b.start+limit-b.earlier, out):
 			fail(f, node, "it has failed its copies or missed writes for %v (HealAfter): see the logs", limit)
@@ -182,7 +182,7 @@ func dueCopies(in *Input, out *Output) (due []waitingCopy) {
 		p := t.Partitions[f.Partition]
 		r, isUrgent := p.Replica(node), refusesWrites(t, p)
 		isHeld := holdsRetries && r.CopyFailed() && !isUrgent
-		if isHeld || !t.Node(node).Electable() || !t.Node(p.Primary).Electable() {
+		if isHeld || !t.Node(node).CanServe() || !t.Node(p.Primary).CanServe() {
 			continue
 		}
 		b, hasFailed := backoffs[backoffKeyOf(f, r)]

@@ -81,7 +81,7 @@ func planPinReturns(in *Input) []fsm.Command {
 		if r == nil || p.Primary == "" || r.Node == p.Primary || !r.Intact() || in.keepsRole(p) {
 			continue
 		}
-		if n := in.Topology.Node(r.Node); fsm.CanBecomePrimary(n) && !n.Suspension.Covers(p.Index) {
+		if n := in.Topology.Node(r.Node); n.CanBecomePrimary() && !n.Suspension.Covers(p.Index) {
 			cmds = append(cmds, primaryMove(p, n.ID, topology.ReasonPin))
 		}
 	}

@@ -90,7 +90,7 @@ func (d *dryRun) applyScenario(s topology.Scenario) error {
 		n.UUID, n.Incarnation = "preview-"+n.ID, 1
 		n.Stores = fsm.EnabledStores(d.topo)
 		// A dry run assumes that a new node runs the same program as the other owners.
-		if i := slices.IndexFunc(d.topo.Nodes, (*topology.Node).Eligible); i >= 0 {
+		if i := slices.IndexFunc(d.topo.Nodes, (*topology.Node).CanTakeReplicas); i >= 0 {
 			peer := d.topo.Nodes[i]
 			n.Workloads, n.Storage, n.Hooks = peer.Workloads, peer.Storage, peer.Hooks
 		}
@@ -232,7 +232,7 @@ func shortageAdvice(t *topology.Topology) string {
 		}
 		if n.State != topology.NodeActive {
 			down = append(down, n.ID)
-		} else if !n.Electable() {
+		} else if !n.CanServe() {
 			down = append(down, "the store of "+n.ID)
 		}
 		if n.Intent != topology.IntentNone {

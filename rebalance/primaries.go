@@ -100,7 +100,7 @@ func primaryCandidates(in *Input, model *placementModel, p *topology.Partition) 
 
 // mayTakeRole reports whether the replica r on the node n may get a primary role that could also stay where it is.
 func mayTakeRole(r *topology.Replica, n *topology.Node) bool {
-	return r.State == topology.ReplicaInSync && !r.Damaged() && fsm.CanBecomePrimary(n)
+	return r.State == topology.ReplicaInSync && !r.Damaged() && n.CanBecomePrimary()
 }
 
 // plan returns the next commands. isPending is true if it cannot tell yet, because a new leader has no loads.

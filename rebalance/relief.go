@@ -79,7 +79,7 @@ func (b *primaryBalancer) earlyTakers() (takers []int32) {
 	for _, n := range b.nodes {
 		// A slow node serves few requests, so only the count keeps it from attracting roles.
 		k := b.singletons.model.index[n.ID]
-		if fsm.CanBecomePrimary(n) && !n.Suspension.InForce() && !hasEnough(k) && counts[k].Ratio < 1 {
+		if n.CanBecomePrimary() && !n.Suspension.InForce() && !hasEnough(k) && counts[k].Ratio < 1 {
 			takers = append(takers, k)
 		}
 	}

@@ -129,7 +129,7 @@ func (s *singletonSpread) reserveReplicas() {
 func (s *singletonSpread) addCopyTargets(problem primaries.Problem) {
 	solver := &s.model.problem
 	awaitsNode := slices.ContainsFunc(s.model.nodes, func(n *topology.Node) bool {
-		return !fsm.CanStayPrimary(n) || n.Suspension.Fitness() < topology.Fit
+		return !n.CanStayPrimary() || n.Suspension.Fitness() < topology.Fit
 	})
 	for i, p := range s.homes {
 		if p.Move != nil || !s.canPin(p) || (awaitsNode && !s.in.Topology.IsStateless(p)) {

@@ -73,7 +73,7 @@ func (m *placementModel) nodesWithRoom(
 				return
 			}
 			n := m.nodes[room.node]
-			if fsm.AcceptsReplicas(n) && p.Replica(n.ID) == nil && size <= m.usage.Room(n, w) && !yield(n) {
+			if n.CanTakeReplicas() && n.Stays() && p.Replica(n.ID) == nil && size <= m.usage.Room(n, w) && !yield(n) {
 				return
 			}
 		}

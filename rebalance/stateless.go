@@ -41,7 +41,7 @@ func restartCandidates(in *Input) []*topology.Node {
 	var preferred, silent []*topology.Node
 	for _, n := range in.Topology.Nodes {
 		switch {
-		case !fsm.AcceptsReplicas(n):
+		case !n.CanTakeReplicas() || !n.Stays():
 		case in.Leases[n.Process()].Renewing || in.Topology.HasReplicas(n.ID):
 			preferred = append(preferred, n)
 		default:

@@ -29,7 +29,7 @@ type placementModel struct {
 // mayKeepReplicas reports whether a node is active and not draining, or is down but not yet due for healing.
 func mayKeepReplicas(in *Input, n *topology.Node) bool {
 	if n.State == topology.NodeActive {
-		return n.InService()
+		return n.CanKeepReplicas()
 	}
 	delay := healDelay(in, n)
 	return delay < 0 || (!n.Draining() && in.age(downFact(n)) < delay)
@@ -47,12 +47,12 @@ func newPlacementModel(in *Input) *placementModel {
 		}
 		_, missesWrites := backoffs[backoffKey{n.Process(), allMissed}]
 		failsToReach := func(primary *topology.Node) bool { return primary.FailsToReplicateTo(n.ID) }
-		missesWrites = missesWrites || (n.IsUnfit() && slices.ContainsFunc(t.Nodes, failsToReach))
+		missesWrites = missesWrites || (n.Suspension.IsUnfit() && slices.ContainsFunc(t.Nodes, failsToReach))
 		m.index[n.ID] = int32(len(m.nodes)) //#nosec G115 -- at most topology.MaxNodes
 		m.nodes = append(m.nodes, n)
 		m.problem.Nodes = append(m.problem.Nodes, placement.Node{
 			Key: n.ID, Zone: n.Zone, Weight: n.Weight,
-			Cordoned: missesWrites || slow[n.ID] || in.excluded[n.ID] || !fsm.AcceptsReplicas(n),
+			Cordoned: missesWrites || slow[n.ID] || in.excluded[n.ID] || !n.CanTakeReplicas() || !n.Stays(),
 		})
 	}
 	m.problem.ReplicationFactor = t.Config.ReplicationFactor
@@ -131,7 +131,7 @@ func (m *placementModel) barFailedNodes(in *Input, p *topology.Partition) {
 	}
 }
 
-// barNodesWithoutStore keeps the partitions of a store off the nodes that have none. See topology.Topology.CanHold.
+// barNodesWithoutStore keeps the partitions of a store off the nodes that have none. See Topology.LacksStoreFor.
 func (m *placementModel) barNodesWithoutStore(t *topology.Topology) {
 	if !t.HasStores() {
 		return
@@ -141,7 +141,7 @@ func (m *placementModel) barNodesWithoutStore(t *topology.Topology) {
 			continue
 		}
 		for _, p := range t.Partitions {
-			if k := m.index[n.ID]; !t.CanHold(p, n) && !slices.Contains(m.barred(p), k) {
+			if k := m.index[n.ID]; t.LacksStoreFor(p, n) && !slices.Contains(m.barred(p), k) {
 				m.bar(p, k)
 			}
 		}
@@ -164,7 +164,7 @@ func (m *placementModel) barred(p *topology.Partition) []int32 {
 	return m.problem.Barred[p.Index]
 }
 
-// setIdealOwners computes each partition's ideal owner among the eligible nodes.
+// setIdealOwners computes each partition's ideal owner among the nodes that can take replicas.
 func (m *placementModel) setIdealOwners(in *Input) {
 	idealOwners := in.Ideal
 	if idealOwners == nil {
@@ -172,7 +172,7 @@ func (m *placementModel) setIdealOwners(in *Input) {
 	}
 	var ids []string
 	for _, n := range m.nodes {
-		if n.Eligible() {
+		if n.CanTakeReplicas() {
 			ids = append(ids, n.ID)
 		}
 	}
@@ -198,7 +198,7 @@ func planInitialPlacement(in *Input) []fsm.Command {
 		return nil
 	}
 	model := newPlacementModel(in)
-	if !slices.ContainsFunc(model.nodes, (*topology.Node).Eligible) {
+	if !slices.ContainsFunc(model.nodes, (*topology.Node).CanTakeReplicas) {
 		return nil
 	}
 	model.setIdealOwners(in)
@@ -237,7 +237,7 @@ func planNewMoves(in *Input, out *Output) []fsm.Command {
 		}
 	}
 	model := newPlacementModel(in)
-	if !slices.ContainsFunc(model.nodes, (*topology.Node).InService) {
+	if !slices.ContainsFunc(model.nodes, (*topology.Node).CanKeepReplicas) {
 		return nil
 	}
 	model.setIdealOwners(in)

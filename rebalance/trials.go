@@ -28,7 +28,7 @@ func needsTrial(s topology.Suspension) bool {
 func startTrial(in *Input, n *topology.Node) (next topology.Suspension, isDue bool) {
 	t, s := in.Topology, n.Suspension
 	s.Phase = topology.PhaseProbation
-	if !needsTrial(s) || !fsm.CanBecomePrimary(n) {
+	if !needsTrial(s) || !n.CanBecomePrimary() {
 		return s, true
 	}
 	mustWait := false

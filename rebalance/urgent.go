@@ -48,7 +48,8 @@ func isNewcomer(n *topology.Node) bool { return n.Newcomer && n.Stays() }
 // down, or a full disk keeps it from catching up.
 func isGoingAway(t *topology.Topology, r topology.Replica) bool {
 	n := t.Node(r.Node)
-	return !n.Stays() || !n.Electable() || (r.State != topology.ReplicaInSync && !canStore(n))
+	cannotCatchUp := r.State != topology.ReplicaInSync && n.Impairment == topology.ImpairmentDiskFull
+	return !n.Stays() || !n.CanServe() || cannotCatchUp
 }
 
 // refusesWrites reports whether the writes of p need another in-sync replica.
@@ -61,12 +62,7 @@ func refusesWrites(t *topology.Topology, p *topology.Partition) bool {
 // primary is not enough for that, so the node must also be suspended.
 func failsWrites(t *topology.Topology, p *topology.Partition, r topology.Replica) bool {
 	return p.Primary != "" && t.Node(p.Primary).FailsToReplicateTo(r.Node) &&
-		t.Node(r.Node).IsUnfit() && t.MustStayInSync(p, &r)
-}
-
-// canStore reports whether a copy to n can succeed.
-func canStore(n *topology.Node) bool {
-	return n.Electable() && n.Impairment != topology.ImpairmentDiskFull
+		t.Node(r.Node).Suspension.IsUnfit() && t.MustStayInSync(p, &r)
 }
 
 func isLosingReplica(t *topology.Topology, p *topology.Partition) bool {

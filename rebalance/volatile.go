@@ -11,7 +11,7 @@ import (
 // node can take the partition.
 func shouldStartEmpty(in *Input, p *topology.Partition, members map[string]topology.Member, out *Output) bool {
 	t := in.Topology
-	return fsm.HasOnlyDownVolatileReplicas(t, p) && slices.ContainsFunc(t.Nodes, (*topology.Node).Eligible) &&
+	return fsm.HasOnlyDownVolatileReplicas(t, p) && slices.ContainsFunc(t.Nodes, (*topology.Node).CanTakeReplicas) &&
 		!slices.ContainsFunc(p.Replicas, func(r topology.Replica) bool { return awaitsReturn(in, &r, members, out) })
 }
 
@@ -60,7 +60,7 @@ func primaryAfterDataLoss(in *Input, p *topology.Partition, members map[string]t
 		if storage == topology.StorageDurable {
 			disks++
 		}
-		if oldest, ok := oldestActive[storage]; n.Electable() && (!ok || hasMoreData(&r, &oldest)) {
+		if oldest, ok := oldestActive[storage]; n.CanServe() && (!ok || hasMoreData(&r, &oldest)) {
 			oldestActive[storage] = r
 		}
 	}

@@ -153,7 +153,7 @@ func (c *workConstraints) availableNodes(p *topology.Partition) []int32 {
 	}
 	available := slices.Clone(problem.Replicas[p.Index])
 	for k, n := range c.model.nodes {
-		if !isTaken[k] && !problem.Nodes[k].Cordoned && fsm.CanBecomePrimary(n) {
+		if !isTaken[k] && !problem.Nodes[k].Cordoned && n.CanBecomePrimary() {
 			available = append(available, c.model.index[n.ID])
 		}
 	}

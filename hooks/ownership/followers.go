@@ -130,7 +130,7 @@ func (m *Manager) Problems() (problems []topology.ServiceProblem) {
 	defer s.mu.Unlock()
 	var failing []string
 	for _, id := range slices.Sorted(maps.Keys(s.byID)) {
-		if n, f := t.Node(id), s.byID[id]; n == nil || !n.Electable() || n.Incarnation != f.incarnation {
+		if n, f := t.Node(id), s.byID[id]; n == nil || !n.CanServe() || n.Incarnation != f.incarnation {
 			delete(s.byID, id)
 		} else if n.DeclaresStore() && now.Before(f.refusalsEnd) {
 			failing = append(failing, id)
@@ -157,7 +157,7 @@ func (m *Manager) Problems() (problems []topology.ServiceProblem) {
 func hasMinimumWithout(t *topology.Topology, p *topology.Partition, nodeIDs []string) bool {
 	remaining := 0
 	for _, r := range p.Replicas {
-		if r.State == topology.ReplicaInSync && t.Node(r.Node).Electable() && !slices.Contains(nodeIDs, r.Node) {
+		if r.State == topology.ReplicaInSync && t.Node(r.Node).CanServe() && !slices.Contains(nodeIDs, r.Node) {
 			remaining++
 		}
 	}

@@ -58,7 +58,7 @@ func (m *Manager) takeOut(ctx context.Context, token Token, missed *topology.Rep
 		if !t.MustStayInSync(p, p.Replica(missed.Node)) {
 			return false, nil
 		}
-		if n := t.Node(missed.Node); n.Electable() { // Otherwise the cause is known.
+		if n := t.Node(missed.Node); n.CanServe() { // Otherwise the cause is known.
 			m.followers.update(n, func(f *follower) { f.recordRefusal(time.Now(), memory) })
 		}
 		return true, fmt.Errorf("%w: %s has missed a write, but %s needs it for its %d in-sync replicas: "+

@@ -11,7 +11,6 @@ import (
 	"github.com/skshohagmiah/clusterkit/hooks/quiesce"
 	"github.com/skshohagmiah/clusterkit/internal/topology"
 	"github.com/skshohagmiah/clusterkit/internal/util/wakeup"
-	"github.com/skshohagmiah/clusterkit/raftstore/fsm"
 )
 
 // A release looks at its holds often right after it has changed something, because short requests end then, and new
@@ -79,7 +78,7 @@ func (m *Manager) Release(ctx context.Context, p *topology.Partition, limits fun
 		self := m.Topology().Node(m.config.NodeID)
 		isOptional := p.Move.Reason == topology.ReasonBalance || p.Move.Reason == topology.ReasonLoad ||
 			p.Move.Reason == topology.ReasonSingleton
-		return isOptional && self != nil && fsm.CanStayPrimary(self)
+		return isOptional && self != nil && self.CanStayPrimary()
 	}
 	limits = m.shortenIfUnwritable(limits)
 	(&release{manager: m, gate: g, limits: limits, isPatient: isPatient, began: time.Now()}).run(ctx)

@@ -58,7 +58,7 @@ func (p *Partition) HasFullerReplica(r *Replica) bool {
 type Election struct {
 	// Silent lists the running nodes that have a replica and have not reported its position yet.
 	Silent []string
-	// Down lists the nodes that are not [Node.Electable], and whose disks may have a complete replica.
+	// Down lists the nodes for which [Node.CanServe] is false, and whose disks may have a complete replica.
 	Down []string
 	// Running is the number of running replicas that may be complete.
 	Running int
@@ -81,7 +81,7 @@ func (t *Topology) Election(p *Partition) (e Election, comparesPositions bool) {
 	for _, r := range p.Replicas {
 		n := t.Node(r.Node)
 		comparesPositions = comparesPositions || n.ReportsPositions
-		if !n.Electable() {
+		if !n.CanServe() {
 			if n.State == NodeActive {
 				r.ClearPositions() // OnPosition could not ask the store, so zeros do not mean that it is empty.
 			}
@@ -124,7 +124,7 @@ func (t *Topology) CanElect(p *Partition) bool {
 	isCandidate := func(r Replica) bool { return r.MayWin(t.Node(r.Node)) && !p.HasFullerReplica(&r) }
 	switch {
 	case !comparesPositions:
-		return t.HasElectableInSync(p)
+		return t.HasServingInSync(p)
 	case !slices.ContainsFunc(p.Replicas, isCandidate):
 		return false
 	case t.Config.AllowUncleanPromotion:
@@ -135,10 +135,10 @@ func (t *Topology) CanElect(p *Partition) bool {
 	return e.Running >= e.Needed && (hasAllWrites || p.Lost) && !slices.ContainsFunc(e.Down, isNeeded)
 }
 
-// HasElectableInSync reports whether an in-sync replica of p is on a node that is [Node.Electable].
-func (t *Topology) HasElectableInSync(p *Partition) bool {
+// HasServingInSync reports whether an in-sync replica of p is on a node that [Node.CanServe].
+func (t *Topology) HasServingInSync(p *Partition) bool {
 	return slices.ContainsFunc(p.Replicas, func(r Replica) bool {
-		return r.State == ReplicaInSync && t.Node(r.Node).Electable()
+		return r.State == ReplicaInSync && t.Node(r.Node).CanServe()
 	})
 }
 
@@ -146,13 +146,13 @@ func (t *Topology) HasElectableInSync(p *Partition) bool {
 // failed again before the election could end.
 func (t *Topology) HasOnlyCopy(p *Partition, down *Replica) bool {
 	return !slices.ContainsFunc(p.Replicas, func(r Replica) bool {
-		return t.Node(r.Node).Electable() && r.Position.Compare(down.Committed) >= 0
+		return t.Node(r.Node).CanServe() && r.Position.Compare(down.Committed) >= 0
 	})
 }
 
 // MayWin reports whether a replica can be promoted without an operator who names it.
 func (r *Replica) MayWin(n *Node) bool {
-	return n.Electable() && (!r.Rebuilding() || r.MayBeComplete())
+	return n.CanServe() && (!r.Rebuilding() || r.MayBeComplete())
 }
 
 // canStandIn reports whether r is [Replica.UpToDate], and its data agrees: it is undamaged, not outdated, and from the

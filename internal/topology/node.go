@@ -121,8 +121,8 @@ type Node struct {
 	// CapacityBytes is the total size of the replicas that the node's tables can hold, or 0 if it is unknown. It
 	// excludes the space of other programs and the room for compactions. It survives a restart. See [Watermark].
 	CapacityBytes int64 `json:",omitempty"`
-	// RecoveredIndex is the Raft index at which [Node.IsUnfit] last became false, or 0 if it has not since the node
-	// became active. It reveals a fault that began and ended between two observed topologies.
+	// RecoveredIndex is the Raft index at which [Suspension.IsUnfit] last became false, or 0 if it has not since the
+	// node became active. It reveals a fault that began and ended between two observed topologies.
 	RecoveredIndex uint64 `json:",omitempty"`
 	// DamageFound and DamageRepaired count how often the node has reported damage and a repair. They survive a
 	// restart, and reveal a repair that began and ended between two observed topologies.
@@ -145,28 +145,11 @@ type Incarnation struct {
 func (n *Node) Process() Incarnation { return Incarnation{UUID: n.UUID, Number: n.Incarnation} }
 
 // DeclaresStore reports whether the program has tables or a store of its own. A program without them may still have
-// data, which only [Node.Storage] tells. See [Topology.CanHold].
+// data, which only [Node.Storage] tells. See [Topology.LacksStoreFor].
 func (n *Node) DeclaresStore() bool { return n.HasOwnStore() || slices.Contains(n.Stores, TableStore) }
-
-// Eligible reports whether the node can be assigned new replicas: it is active, neither cordoned nor draining, and
-// neither its disk is full nor its store down.
-func (n *Node) Eligible() bool {
-	return n.InService() && n.Electable() && n.Intent == IntentNone && n.Impairment != ImpairmentDiskFull
-}
-
-// Draining reports whether the node should hold no replicas, because an operator has asked for that or because it is
-// ForwardOnly. To placement, a node that only forwards is a node whose drain never ends: it gets no replicas, and
-// gives up those that it has once their partitions can spare them.
-func (n *Node) Draining() bool { return n.ForwardOnly || n.DrainRequested() }
 
 // DrainRequested reports whether the node's intent is IntentDrain or IntentLeave. Such a node may be about to exit.
 func (n *Node) DrainRequested() bool { return n.Intent == IntentDrain || n.Intent == IntentLeave }
-
-// CanVote reports whether the node could take over a Raft vote: it is active, is not NonVoter, and is neither about to
-// restart nor asked to drain.
-func (n *Node) CanVote() bool {
-	return n.State == NodeActive && !n.NonVoter && n.RestartTTL == 0 && !n.DrainRequested()
-}
 
 // ResignsToStop reports whether n has announced a stop for which it gives up its Raft vote, even if no node replaces it
 // as a voter. A node without storage does so while a node that may vote remains, because an autoscaler may never start
@@ -174,12 +157,6 @@ func (n *Node) CanVote() bool {
 func (t *Topology) ResignsToStop(n *Node) bool {
 	return n.RestartTTL != 0 && n.Storage == StorageNone && slices.ContainsFunc(t.Nodes, (*Node).CanVote)
 }
-
-// InService reports whether the node is active and not draining. A cordoned node qualifies.
-func (n *Node) InService() bool { return n.State == NodeActive && !n.Draining() }
-
-// Stays reports whether the node is active, and has not announced a stop.
-func (n *Node) Stays() bool { return n.State == NodeActive && n.RestartTTL == 0 }
 
 // OnlyForwards reports whether some nodes are active, and all of those are ForwardOnly.
 func (t *Topology) OnlyForwards() bool {

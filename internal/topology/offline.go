@@ -4,14 +4,14 @@ import "slices"
 
 // OfflineGroup describes partitions that are offline for the same reason, and the nodes that can bring them back.
 type OfflineGroup struct {
-	// AwaitedNodes lists the nodes that the partitions wait for: those that are not electable and have a replica that
+	// AwaitedNodes lists the nodes that the partitions wait for: those that cannot serve and have a replica that
 	// the election needs, or else those that have not reported their positions yet. It is empty if every in-sync
 	// replica is lost, and the partitions wait for an operator.
 	AwaitedNodes []string
 	// Since is the time at which the last of those nodes went down, in Unix milliseconds by the leader's wall clock.
 	// It is 0 if unknown.
 	Since int64
-	// Candidates lists the electable nodes that have a replica. An operator can promote one of them, at the risk of
+	// Candidates lists the nodes that can serve and have a replica. An operator can promote one, at the risk of
 	// losing acknowledged writes.
 	Candidates []string
 	// Partitions lists the IDs of the partitions, in index order.
@@ -33,7 +33,7 @@ func (t *Topology) OfflineStatus(p *Partition) (status OfflineGroup, offline boo
 	status = OfflineGroup{AwaitedNodes: []string{}, Candidates: []string{}, Partitions: []string{p.ID}}
 	var down, inSyncDown []string
 	for _, r := range p.Replicas {
-		if t.Node(r.Node).Electable() {
+		if t.Node(r.Node).CanServe() {
 			if !t.IsLostDisk(p, r.Node) {
 				status.Candidates = append(status.Candidates, r.Node)
 			}

@@ -53,7 +53,7 @@ func (t *Topology) isSizedForThreeReplicas() bool {
 // A follower whose store is down cannot, although it may stay in-sync as the primary's successor.
 func (t *Topology) LacksMinimum(p *Partition) bool {
 	canStore := func(r Replica) bool {
-		return r.State == ReplicaInSync && (r.Node == p.Primary || t.Node(r.Node).Electable())
+		return r.State == ReplicaInSync && (r.Node == p.Primary || t.Node(r.Node).CanServe())
 	}
 	return countFunc(p.Replicas, canStore) < t.MinInSyncReplicas(p)
 }
@@ -63,7 +63,7 @@ func (t *Topology) LacksMinimum(p *Partition) bool {
 // instead, and the primary keeps a successor.
 func (t *Topology) MustStayInSync(p *Partition, r *Replica) bool {
 	remains := func(other Replica) bool {
-		return other.Node != r.Node && other.State == ReplicaInSync && t.Node(other.Node).Electable()
+		return other.Node != r.Node && other.State == ReplicaInSync && t.Node(other.Node).CanServe()
 	}
 	return r.State == ReplicaInSync && t.Node(r.Node).DeclaresStore() &&
 		countFunc(p.Replicas, remains) < t.MinInSyncReplicas(p)

@@ -117,10 +117,10 @@ func (t *Topology) waitsForRoom(p *Partition, usage DiskUsage) bool {
 	}
 	hasCandidate := false
 	for _, n := range t.Nodes {
-		if !n.InService() || n.Intent != IntentNone || p.Replica(n.ID) != nil {
+		if !n.CanKeepReplicas() || n.Intent != IntentNone || p.Replica(n.ID) != nil {
 			continue
 		}
-		if n.Eligible() && t.SizeOf(p) <= usage.Room(n, watermark) {
+		if n.CanTakeReplicas() && t.SizeOf(p) <= usage.Room(n, watermark) {
 			return false
 		}
 		hasCandidate = true

@@ -67,7 +67,7 @@ func (t *Topology) Needs(p *Partition, nodeID string, absence Absence) Need {
 	var othersHaveBadData, othersHaveStopped bool
 	for _, other := range p.Replicas {
 		n := t.Node(other.Node)
-		storesWrites := n.Stays() && n.Impairment != ImpairmentDiskStuck && n.Impairment != ImpairmentStoreDown
+		storesWrites := n.Stays() && n.CanServe() && n.Impairment != ImpairmentDiskStuck
 		switch {
 		case n.ID == nodeID:
 		case other.HasBadData():
@@ -131,7 +131,7 @@ func (t *Topology) LacksSpareCopy(p *Partition) bool {
 	isNeeded := func(r Replica) bool { return !t.CanSpare(p, r.Node, AbsenceStop) }
 	canAddCopy := func(n *Node) bool {
 		r := p.Replica(n.ID)
-		return n.Stays() && n.Eligible() && t.CanHold(p, n) && (r == nil || !isStayingCopy(*r))
+		return n.Stays() && n.CanTakeReplicas() && !t.LacksStoreFor(p, n) && (r == nil || !isStayingCopy(*r))
 	}
 	return countFunc(p.Replicas, isStayingCopy) < t.Config.ReplicationFactor && !t.IsStateless(p) &&
 		slices.ContainsFunc(p.Replicas, isNeeded) && slices.ContainsFunc(t.Nodes, canAddCopy)
@@ -147,9 +147,9 @@ func (t *Topology) SettledNewcomers() (settled []*Node) {
 			empty[n.ID] = true
 		}
 	}
-	if len(settled) > 0 && t.InServiceCount() <= len(t.Partitions)*t.Config.ReplicationFactor {
+	if len(settled) > 0 && t.KeeperCount() <= len(t.Partitions)*t.Config.ReplicationFactor {
 		t.deleteReplicaHolders(empty)
-		settled = slices.DeleteFunc(settled, func(n *Node) bool { return empty[n.ID] && n.Eligible() })
+		settled = slices.DeleteFunc(settled, func(n *Node) bool { return empty[n.ID] && n.CanTakeReplicas() })
 	}
 	mayLackCopy := func(p *Partition) bool { return p.Primary == "" || t.LacksSpareCopy(p) }
 	if len(settled) == 0 || slices.ContainsFunc(t.Partitions, mayLackCopy) {
@@ -177,11 +177,11 @@ func (t *Topology) replicasToKeep(p *Partition, r *Replica) int {
 	case n.Draining():
 		// The replacement may have come from an earlier move. The drain then ends as if that move had been its own.
 		keep -= countFunc(p.Replicas, func(other Replica) bool {
-			return other.State == ReplicaLagging && t.Node(other.Node).InService()
+			return other.State == ReplicaLagging && t.Node(other.Node).CanKeepReplicas()
 		})
 	}
 	if n.Draining() {
-		keep = min(keep, t.InServiceCountFor(p))
+		keep = min(keep, t.KeeperCountFor(p))
 	}
 	return keep
 }

@@ -26,7 +26,7 @@ const ReasonNoCopyHook = "the other nodes have a hook that copies, and this node
 
 // NeedsCopyHook reports whether n must not complete a copy, because all other nodes with data have a hook for that and
 // n has none. A canary that adds a hook thus blocks no other node. A program may also move on to tables, or give up its
-// store once an operator drains all those nodes. See [Topology.CanHold] for nodes that will never have a store.
+// store once an operator drains all those nodes. See [Topology.LacksStoreFor] for nodes that never have a store.
 func (t *Topology) NeedsCopyHook(n *Node) bool {
 	if n.Hooks&CopyHooks != 0 || slices.Contains(n.Stores, TableStore) {
 		return false
@@ -62,32 +62,32 @@ func (t *Topology) HasNothingToCopy(p *Partition, n *Node) bool {
 	return n.Storage == StorageNone && t.IsStateless(p)
 }
 
-// CanHold reports whether the program of n can take a new replica of p.
+// LacksStoreFor reports whether the program of n lacks the store that a new replica of p needs.
 //
 // Suppose that three nodes have a copy hook, and a canary declares only a route. A copy to the canary would succeed
 // without copying anything, and the source would then delete its data. The canary therefore cannot hold their
 // partitions, even while one of the three is down. That ends when an operator has drained or removed all three.
 //
 // Any node can hold a partition that does not belong to stores alone, so a rollout can add StorageNone to a program.
-func (t *Topology) CanHold(p *Partition, n *Node) bool {
+func (t *Topology) LacksStoreFor(p *Partition, n *Node) bool {
 	if !n.LacksStore() {
-		return true
+		return false
 	}
 	hasStore, storeStays := false, false
 	for _, r := range p.Replicas {
 		switch holder := t.Node(r.Node); {
 		case holder.LacksStore():
-			return true
+			return false
 		case holder.DeclaresStore():
 			hasStore = true
 			storeStays = storeStays || !holder.DrainRequested()
 		}
 	}
-	canTakeStore := func(other *Node) bool { return other.DeclaresStore() && other.InService() }
-	return !hasStore || (!storeStays && !slices.ContainsFunc(t.Nodes, canTakeStore))
+	canTakeStore := func(other *Node) bool { return other.DeclaresStore() && other.CanKeepReplicas() }
+	return hasStore && (storeStays || slices.ContainsFunc(t.Nodes, canTakeStore))
 }
 
-// InServiceCountFor returns the number of nodes that are in service and [Topology.CanHold] p.
-func (t *Topology) InServiceCountFor(p *Partition) int {
-	return countFunc(t.Nodes, func(n *Node) bool { return n.InService() && t.CanHold(p, n) })
+// KeeperCountFor returns the number of nodes that [Node.CanKeepReplicas], and do not lack the store for p.
+func (t *Topology) KeeperCountFor(p *Partition) int {
+	return countFunc(t.Nodes, func(n *Node) bool { return n.CanKeepReplicas() && !t.LacksStoreFor(p, n) })
 }

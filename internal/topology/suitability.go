@@ -35,15 +35,15 @@ func (t *Topology) Shortfall(p *Partition, n *Node) (shortfall Shortfall) {
 func (t *Topology) HasShortfall() bool {
 	return slices.ContainsFunc(t.Nodes, func(n *Node) bool {
 		isMissing := func(s Singleton) bool { return t.lacks(n, s) }
-		return n.mayRunWork() && (n.Suspension.InForce() || slices.ContainsFunc(t.Singletons, isMissing))
+		return n.State == NodeActive && !n.ForwardOnly &&
+			(n.Suspension.InForce() || slices.ContainsFunc(t.Singletons, isMissing))
 	})
 }
 
 // lacks reports whether n does not declare a singleton that another node could run.
 func (t *Topology) lacks(n *Node, s Singleton) bool {
-	couldRun := func(other *Node) bool { return other.mayRunWork() && other.Declares(s.Workload()) }
+	couldRun := func(other *Node) bool {
+		return other.State == NodeActive && !other.ForwardOnly && other.Declares(s.Workload())
+	}
 	return !n.Declares(s.Workload()) && slices.ContainsFunc(t.Nodes, couldRun)
 }
-
-// mayRunWork reports whether n could run the singletons that it declares.
-func (n *Node) mayRunWork() bool { return n.State == NodeActive && !n.ForwardOnly }

@@ -114,8 +114,8 @@ func (s Suspension) Fitness() Fitness {
 	return Unfit
 }
 
-// IsUnfit reports whether the node is [Unfit] or worse, so that its roles must leave immediately.
-func (n *Node) IsUnfit() bool { return n.Suspension.Fitness() <= Unfit }
+// IsUnfit reports whether the suspension makes its node [Unfit] or worse, so that its roles must leave immediately.
+func (s Suspension) IsUnfit() bool { return s.Fitness() <= Unfit }
 
 // IsIsolated reports whether a suspension with the reason [SuspendedIsolated] is in force.
 func (n *Node) IsIsolated() bool {
@@ -132,10 +132,6 @@ func IsValidImpairment(i Impairment) bool {
 	return i == ImpairmentNone || i == ImpairmentApplySlow || i == ImpairmentStoreDown ||
 		i == ImpairmentDiskFull || i == ImpairmentDiskSlow || i == ImpairmentDiskStuck
 }
-
-// Electable reports whether the node is active, and has not reported that its store is down. Failovers and elections
-// treat any other node as down, because the remaining replicas could not copy from it.
-func (n *Node) Electable() bool { return n.State == NodeActive && n.Impairment != ImpairmentStoreDown }
 
 // Impaired reports whether the node is active and has reported an impairment.
 func (n *Node) Impaired() bool { return n.State == NodeActive && n.Impairment != ImpairmentNone }

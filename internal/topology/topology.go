@@ -151,9 +151,9 @@ func (t *Topology) ReplicaCounts(nodeID string) (primaries, replicas int) {
 	return primaries, replicas
 }
 
-// InServiceCount returns the number of nodes that are active and not draining.
-func (t *Topology) InServiceCount() int {
-	return countFunc(t.Nodes, (*Node).InService)
+// KeeperCount returns the number of nodes that [Node.CanKeepReplicas].
+func (t *Topology) KeeperCount() int {
+	return countFunc(t.Nodes, (*Node).CanKeepReplicas)
 }
 
 // OwnerCount returns the number of nodes that hold replicas or may get some, whether they are active or down. It takes

@@ -59,7 +59,7 @@ func (d *draft) hasDrainTarget(nodeID string, intent topology.NodeIntent) bool {
 		if other.ID == nodeID || other.ForwardOnly {
 			return false
 		}
-		return other.InService() || (intent == topology.IntentLeave && other.State == topology.NodeActive)
+		return other.CanKeepReplicas() || (intent == topology.IntentLeave && other.State == topology.NodeActive)
 	})
 }
 
@@ -260,7 +260,7 @@ func (c PromoteReplica) apply(d *draft) Outcome {
 		return conflict("the partition was never placed")
 	case c.Node != "" && !d.next.Active(c.Node):
 		return invalid("node " + c.Node + " is down: start it, or choose another node")
-	case c.Node != "" && !d.next.Node(c.Node).Electable():
+	case c.Node != "" && !d.next.Node(c.Node).CanServe():
 		return invalid("the store of node " + c.Node + " is down: start it, or choose another node")
 	case c.Node != "" && p.Replica(c.Node) == nil && len(p.Replicas) > 0:
 		return invalid("node " + c.Node + " holds no replica of the partition")

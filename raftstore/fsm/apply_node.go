@@ -234,7 +234,7 @@ func (c ReportImpairment) apply(d *draft) Outcome {
 	case n.Impairment == c.Impairment:
 		return unchanged("the node already has this impairment")
 	}
-	wasElectable := n.Electable()
+	couldServe := n.CanServe()
 	n = d.mutableNode(n)
 	n.Impairment = c.Impairment
 	next := n.Suspension
@@ -244,10 +244,10 @@ func (c ReportImpairment) apply(d *draft) Outcome {
 		next = next.Renewed(topology.SuspensionFor(c.Impairment))
 	}
 	d.setSuspension(n, next)
-	if n.Electable() != wasElectable {
+	if n.CanServe() != couldServe {
 		d.retryElections(n)
 	}
-	if n.Electable() && !wasElectable {
+	if n.CanServe() && !couldServe {
 		d.forgetFailedCopies(n.ID)
 	}
 	return changed()
@@ -260,7 +260,7 @@ func (d *draft) retryElections(n *topology.Node) {
 			continue
 		}
 		p = d.mutablePartition(i)
-		if n.Electable() {
+		if n.CanServe() {
 			p.Replica(n.ID).ClearPositions() // OnPosition could not ask the store.
 		}
 		d.tryBringOnline(p, onlineOptions{})

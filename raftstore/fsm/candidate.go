@@ -25,7 +25,7 @@ func PrimaryCounts(t *topology.Topology) map[string]int {
 //  1. The newest position. Positions are known only in an election.
 //  2. A disk that responds, and then a replica that is not damaged.
 //  3. The fitter node, if one of them is [topology.Unfit] or worse.
-//  4. A node for which [CanBecomePrimary] is true.
+//  4. A node for which [topology.Node.CanBecomePrimary] is true.
 //  5. The node that can do the most of the partition's work; see [topology.Shortfall].
 //  6. The fewest primaries relative to the node's weight.
 //  7. Replica order, rotated by the partition's index. The rotation spreads a failed node's partitions evenly.
@@ -61,8 +61,8 @@ func IsBetterPrimary(t *topology.Topology, p *topology.Partition, counts map[str
 	if IsRefuge(a, b) || IsRefuge(b, a) {
 		return IsRefuge(a, b)
 	}
-	if CanBecomePrimary(a) != CanBecomePrimary(b) {
-		return CanBecomePrimary(a)
+	if a.CanBecomePrimary() != b.CanBecomePrimary() {
+		return a.CanBecomePrimary()
 	}
 	if order := cmp.Compare(t.Shortfall(p, a), t.Shortfall(p, b)); order != 0 {
 		return order < 0
@@ -73,20 +73,12 @@ func IsBetterPrimary(t *topology.Topology, p *topology.Partition, counts map[str
 
 // IsRefuge reports whether from is unfit, and n is fitter. Even a cordoned or stopping n is then the better primary.
 func IsRefuge(n, from *topology.Node) bool {
-	return from.IsUnfit() && n.Suspension.Fitness() > from.Suspension.Fitness()
-}
-
-// CanBecomePrimary reports whether the node should be assigned new primary roles.
-func CanBecomePrimary(n *topology.Node) bool { return n.Eligible() && CanStayPrimary(n) }
-
-// CanStayPrimary reports whether the node should keep its current primary roles.
-func CanStayPrimary(n *topology.Node) bool {
-	return n.InService() && n.RestartTTL == 0 && !n.IsUnfit()
+	return from.Suspension.IsUnfit() && n.Suspension.Fitness() > from.Suspension.Fitness()
 }
 
 // MustHandOver reports whether the primary role of p has to leave n, so that its move is not optional.
 func MustHandOver(t *topology.Topology, p *topology.Partition, n *topology.Node) bool {
-	return !CanStayPrimary(n) || t.Shortfall(p, n) > 0
+	return !n.CanStayPrimary() || t.Shortfall(p, n) > 0
 }
 
 // Placeable reports whether p can be given a new set of empty replicas. The partition must have no replicas. If it

@@ -369,7 +369,7 @@ func checkElection(t *topology.Topology, p *topology.Partition, report reportFun
 	if len(p.Absentees) > maxAbsentees {
 		report("%d absentees, at most %d", len(p.Absentees), maxAbsentees)
 	}
-	if p.Primary != "" || !t.HasElectableInSync(p) {
+	if p.Primary != "" || !t.HasServingInSync(p) {
 		return
 	}
 	if e, _ := t.Election(p); len(e.Silent)+len(e.Down) == 0 {

@@ -43,7 +43,7 @@ func (d *draft) clearPrimary(p *topology.Partition) {
 	p.HandoverReason = ""
 }
 
-// failOver promotes the best in-sync replica on an electable node, after the primary of p has failed. If there is none,
+// failOver promotes the best in-sync replica on a serving node, after the primary of p has failed. If there is none,
 // p stays offline, and an election follows.
 func (d *draft) failOver(p *topology.Partition) {
 	best := d.bestByState(p, false)

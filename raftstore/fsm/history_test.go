@@ -519,7 +519,7 @@ func checkRecoveriesAreRecorded(before, after *topology.Topology) error {
 			continue
 		}
 		want := prev.RecoveredIndex
-		if prev.IsUnfit() && !next.IsUnfit() {
+		if prev.Suspension.IsUnfit() && !next.Suspension.IsUnfit() {
 			want = after.Version
 		}
 		if next.RecoveredIndex != want {
@@ -705,11 +705,11 @@ func checkFailoverAgainstModel(before, after *topology.Topology, failedNode stri
 			var lowestLoad *big.Rat
 			for k := range p.Replicas {
 				r := p.Replicas[(k+i)%len(p.Replicas)]
-				if r.Node == failedNode || r.State != topology.ReplicaInSync || !before.Node(r.Node).Electable() {
+				if r.Node == failedNode || r.State != topology.ReplicaInSync || !before.Node(r.Node).CanServe() {
 					continue
 				}
 				load := big.NewRat(primaries[r.Node]+1, int64(before.Node(r.Node).Weight))
-				if !CanBecomePrimary(before.Node(r.Node)) {
+				if !before.Node(r.Node).CanBecomePrimary() {
 					load.Add(load, big.NewRat(1<<40, 1)) // Choose this node only as a last resort.
 				}
 				if lowestLoad == nil || load.Cmp(lowestLoad) < 0 {

@@ -50,8 +50,5 @@ func HandoverSource(t *topology.Topology, p *topology.Partition) (source *topolo
 // cannot take over from a node with one, because its copy would succeed without copying anything.
 func CanTakeOverFrom(n, stopping *topology.Node) bool {
 	keepsData := !n.LacksStore() || !stopping.DeclaresStore()
-	return n != stopping && AcceptsReplicas(n) && keepsData
+	return n != stopping && n.CanTakeReplicas() && n.Stays() && keepsData
 }
-
-// AcceptsReplicas reports whether the node is eligible for new replicas, and has not announced a stop.
-func AcceptsReplicas(n *topology.Node) bool { return n.Eligible() && n.RestartTTL == 0 }

@@ -68,7 +68,7 @@ func storeNodeRelyingOn(t *topology.Topology, n *topology.Node) *topology.Node {
 	if n.Storage != topology.StorageNone || t.NodeByUUID(n.UUID) == nil {
 		return nil
 	}
-	needsStore := func(p *topology.Partition) bool { return p.Replica(n.ID) != nil && !t.CanHold(p, n) }
+	needsStore := func(p *topology.Partition) bool { return p.Replica(n.ID) != nil && t.LacksStoreFor(p, n) }
 	isOtherWithStore := func(other *topology.Node) bool { return other.ID != n.ID && other.DeclaresStore() }
 	i := slices.IndexFunc(t.Nodes, isOtherWithStore)
 	if i < 0 || !slices.ContainsFunc(t.Partitions, needsStore) {

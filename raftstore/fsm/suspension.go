@@ -31,7 +31,7 @@ func (c SetSuspension) apply(d *draft) Outcome {
 
 // setSuspension modifies n, which must be mutable.
 func (d *draft) setSuspension(n *topology.Node, s topology.Suspension) {
-	if n.IsUnfit() && s.Fitness() > topology.Unfit {
+	if n.Suspension.IsUnfit() && !s.IsUnfit() {
 		n.RecoveredIndex = d.index
 	}
 	s.Partitions = append([]int(nil), s.Partitions...) // nil if empty, as in a snapshot

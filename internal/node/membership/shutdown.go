@@ -4,7 +4,6 @@ import (
 	"slices"
 
 	"github.com/skshohagmiah/clusterkit/internal/topology"
-	"github.com/skshohagmiah/clusterkit/raftstore/fsm"
 )
 
 // ShutdownAction is the result of Shutdown.Next.
@@ -132,7 +131,7 @@ func CountSoleReplicas(t *topology.Topology, nodeID string) (total, beingCopied 
 		}
 		total++
 		if slices.ContainsFunc(p.Replicas, func(r topology.Replica) bool {
-			return r.IsExpectedBack() && fsm.CanBecomePrimary(t.Node(r.Node))
+			return r.IsExpectedBack() && t.Node(r.Node).CanBecomePrimary()
 		}) {
 			beingCopied++
 		}
@@ -153,5 +152,5 @@ func CountTransferablePrimaries(t *topology.Topology, nodeID string) int {
 
 // isTransferable reports whether another in-sync replica could take over the primary role of p.
 func isTransferable(t *topology.Topology, p *topology.Partition) bool {
-	return slices.ContainsFunc(t.Sources(p, p.Primary), fsm.CanBecomePrimary)
+	return slices.ContainsFunc(t.Sources(p, p.Primary), (*topology.Node).CanBecomePrimary)
 }

@@ -92,7 +92,7 @@ func gatherEvidence(t *topology.Topology, seen Observations, problems []public.P
 	}
 	var outages []*public.Problem
 	for _, n := range t.Nodes {
-		if n.InService() && n.Electable() {
+		if n.CanKeepReplicas() && n.CanServe() {
 			e.holders++
 		} else if !n.Draining() {
 			outages = append(outages, e.outage(n.ID))

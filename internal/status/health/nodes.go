@@ -74,7 +74,7 @@ func suspendedNodes(t *topology.Topology) (problems []public.Problem) {
 		if s.Phase == topology.PhaseWaiting {
 			p.Advice += "; then wait for its next trial, or restart it"
 		}
-		if !n.IsUnfit() && s.Reason != topology.SuspendedJob {
+		if !n.Suspension.IsUnfit() && s.Reason != topology.SuspendedJob {
 			p.Severity = public.SeverityWarning
 		}
 		leads := func(partition *topology.Partition) bool { return partition.Primary == n.ID }

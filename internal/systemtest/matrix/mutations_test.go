@@ -102,7 +102,7 @@ var mutations = []mutation{
 	{
 		defect: "nodes that stop together take the last copy with them",
 		edits: []edit{{
-			"raftstore/fsm/stopping.go", "return n != stopping && AcceptsReplicas(n) &&", "return false &&",
+			"raftstore/fsm/stopping.go", "return n != stopping && n.CanTakeReplicas() &&", "return false &&",
 		}},
 		cell: "volatile-hooks/stop-copies/3-nodes", symptom: lostWrites,
 	},

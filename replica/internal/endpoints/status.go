@@ -33,7 +33,7 @@ func slowStorage(t *topology.Topology, report tableapi.TableReport) (problems []
 		case n.Full:
 			problems = append(problems, warning(public.ProblemStorageFull, n.ID,
 				n.ID+" is full, so it refuses writes that add data", "add space, or delete data"))
-		case record.IsUnfit():
+		case record.Suspension.IsUnfit():
 		case n.Stalled:
 			problems = append(problems, warning(public.ProblemSlow, n.ID,
 				"writes on "+n.ID+" wait for the storage to flush or compact its files",

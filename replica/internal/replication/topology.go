@@ -350,7 +350,7 @@ const drainTimeout = 200 * time.Millisecond
 // mayHaveSkippedDrain reports whether the node was unfit in any topology from version on. A node can stop
 // draining, and then recover before its transfer commits. Its successor may see none of the topologies in between.
 func mayHaveSkippedDrain(n *topology.Node, version uint64) bool {
-	return n.IsUnfit() || n.RecoveredIndex > version
+	return n.Suspension.IsUnfit() || n.RecoveredIndex > version
 }
 
 // IsOpen reports whether this node is the primary of a partition, and has applied all entries that it has inherited.
@@ -374,5 +374,5 @@ func (n *Node) Drained(index int) bool {
 	}
 	// A transfer with writes in flight is as safe as a failover. A split is not.
 	timedOut := n.clock.Since(p.primary.revokedAt) >= drainTimeout
-	return timedOut && n.topology.Splitting == nil && n.topology.Node(n.config.NodeID).IsUnfit()
+	return timedOut && n.topology.Splitting == nil && n.topology.Node(n.config.NodeID).Suspension.IsUnfit()
 }

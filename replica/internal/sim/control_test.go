@@ -301,8 +301,8 @@ func (s *simulation) planPartition(p *topology.Partition) {
 		}
 	case p.Replica(p.Primary).Damaged() && !p.NoIntactReplica():
 		s.findSuccessor(p, func(r topology.Replica) bool { return fsm.CanServeAllKeys(t, &r) })
-	case !fsm.CanStayPrimary(t.Node(p.Primary)) && !s.keepRoles:
-		s.findSuccessor(p, func(r topology.Replica) bool { return fsm.CanBecomePrimary(t.Node(r.Node)) })
+	case !t.Node(p.Primary).CanStayPrimary() && !s.keepRoles:
+		s.findSuccessor(p, func(r topology.Replica) bool { return t.Node(r.Node).CanBecomePrimary() })
 	case len(p.Replicas) < s.replicationFactor:
 		s.moveReplica(p, "", pick(s, s.machines...).id)
 	case len(p.Replicas) > s.replicationFactor:

@@ -10,7 +10,7 @@ func laggingNodes(t *topology.Topology) (ids []string) {
 	evictors := t.PrimariesOf(func(r *topology.Replica) bool { return r.Missed && t.Active(r.Node) })
 	all := t.PrimariesOf(func(r *topology.Replica) bool { return evictors[r.Node] != nil })
 	for _, n := range t.Nodes {
-		if count := len(evictors[n.ID]); 2*count > len(all[n.ID]) || (count > 0 && n.IsUnfit()) {
+		if count := len(evictors[n.ID]); 2*count > len(all[n.ID]) || (count > 0 && n.Suspension.IsUnfit()) {
 			ids = append(ids, n.ID)
 		}
 	}
