@@ -222,7 +222,7 @@ func TestPage_ShowsVersions(t *testing.T) {
 	browser := newChromium(t)
 	pageURL, _ := serveDashboard(t, newTestHandler(newUpgradedNode()))
 	page := browser.open(pageURL)
-	page.await(shows("#cluster-version", "7, ready for 8") + " && " + shows("#nodes tr", "0.2.0 (7–8)"))
+	page.await(shows("#cluster-version", "8, ready for 9") + " && " + shows("#nodes tr", "0.2.0 (8–9)"))
 }
 
 // checkFits fails the test if the page or one of its elements is wider than its space.

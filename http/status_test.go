@@ -23,7 +23,7 @@ func TestStatus_NamesImpairedNodesAndPartitionsBelowMinimum(t *testing.T) {
 	f.commit(fsm.Configure{Settings: topology.Settings{MinInSyncReplicas: 2}})
 	wantInResponse(t, f, "/status", `{"status":"degraded"`) // Only tables refuse writes.
 	withTables := registerNode(1)
-	withTables.Node.Stores = []string{topology.TableStore}
+	withTables.Node.HasTables = true
 	f.commit(withTables, fsm.ReportImpairment{Node: "node-2", Incarnation: 1, Impairment: topology.ImpairmentDiskFull})
 	h := newTestHandler(f)
 	for _, tc := range []struct{ path, want string }{

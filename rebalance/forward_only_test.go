@@ -19,7 +19,7 @@ func (sim *simCluster) setForwardOnly(forwardOnly bool, nodes ...int) {
 
 // newWebAndWorkers returns a settled cluster with tables, in which the nodes after the workers only forward.
 func newWebAndWorkers(t *testing.T, workers, webPods int) *simCluster {
-	sim := newSimCluster(t, 8, 3, workers+webPods, topology.TableStore)
+	sim := newSimClusterWith(t, 8, 3, workers+webPods, withTables)
 	for i := range webPods {
 		sim.setForwardOnly(true, workers+i)
 	}
@@ -82,7 +82,7 @@ func TestForwardOnly_ConvergesAfterRandomOperations(t *testing.T) {
 	for seed := range uint64(30) {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
 			h := &randomHistory{rng: rand.New(rand.NewPCG(seed, 3)), failing: make(map[int]bool), nodes: 5}
-			h.simCluster = newSimCluster(t, 1+h.rng.IntN(12), 1+h.rng.IntN(3), h.nodes, topology.TableStore)
+			h.simCluster = newSimClusterWith(t, 1+h.rng.IntN(12), 1+h.rng.IntN(3), h.nodes, withTables)
 			for range 20 {
 				h.randomEvent()
 				if i := 3 + h.rng.IntN(2); h.topo.Active(nodeID(i)) && h.rng.IntN(3) == 0 {

@@ -56,7 +56,7 @@ func copiesAllOnReturn(n *topology.Node) bool {
 
 // hasOnlyChangeHook reports whether OnPartitionChange is the only store of n.
 func hasOnlyChangeHook(n *topology.Node) bool {
-	return n.Hooks == topology.HookPartitionChange && len(n.Stores) == 0
+	return n.Hooks == topology.HookPartitionChange && !n.HasTables
 }
 
 // isPlannedStop reports whether n is down after a graceful stop or an announced restart.

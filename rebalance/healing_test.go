@@ -52,22 +52,21 @@ func (sim *simCluster) partitionsOn(i int) (partitions []int) {
 func TestHealDelay_DependsOnTheStore(t *testing.T) {
 	t.Parallel()
 	const hook, volatile, early = topology.HookPartitionChange, topology.StorageVolatile, 2 * time.Second
-	tables := []string{topology.TableStore}
 	for name, test := range map[string]struct {
 		program topology.Node
 		want    time.Duration
 	}{
 		"only OnPartitionChange": {topology.Node{Hooks: hook}, early},
 		"volatile store":         {topology.Node{Hooks: topology.HookTransition, Storage: volatile}, early},
-		"volatile tables":        {topology.Node{Stores: tables, Storage: volatile}, early},
+		"volatile tables":        {topology.Node{HasTables: true, Storage: volatile}, early},
 		"also OnTransition":      {topology.Node{Hooks: hook | topology.HookTransition}, time.Minute},
 		"also OnPosition":        {topology.Node{Hooks: hook | topology.HookPosition}, time.Minute},
-		"also tables":            {topology.Node{Hooks: hook, Stores: tables}, time.Minute},
+		"also tables":            {topology.Node{Hooks: hook, HasTables: true}, time.Minute},
 		"no declaration":         {topology.Node{}, time.Minute},
 	} {
 		for _, reason := range []topology.DownReason{topology.DownCrash, topology.DownSilence} {
 			sim := newSettledCluster(t, 4, func(n *topology.Node) {
-				n.Hooks, n.Stores, n.Storage = test.program.Hooks, test.program.Stores, test.program.Storage
+				n.Hooks, n.HasTables, n.Storage = test.program.Hooks, test.program.HasTables, test.program.Storage
 			})
 			sim.failTogether(reason, 3)
 			if got := sim.timeUntil(sim.hasCopied); got != test.want {

@@ -74,11 +74,8 @@ func newMixedHistory(t *testing.T, seed uint64) *mixedHistory {
 	for range rng.IntN(3) {
 		h.programs = append(h.programs, slices.DeleteFunc(slices.Clone(work), isOmitted))
 	}
-	var stores []string
-	if !slices.Contains(h.kinds, topology.StorageNone) && rng.IntN(2) == 0 {
-		stores = []string{topology.TableStore}
-	}
-	h.simCluster = newSimCluster(t, 1+rng.IntN(24), 1+rng.IntN(3), 0, stores...)
+	hasTables := !slices.Contains(h.kinds, topology.StorageNone) && rng.IntN(2) == 0
+	h.simCluster = newSimClusterWith(t, 1+rng.IntN(24), 1+rng.IntN(3), 0, hasTables)
 	h.customize = h.chooseProgram
 	for i := range h.nodes {
 		h.join(i)

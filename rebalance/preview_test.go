@@ -115,7 +115,7 @@ func TestPreview_AddedNodeInheritsStores(t *testing.T) {
 	sim := newBalancedCluster(t, 8, 2, 3)
 	for _, n := range sim.topo.Nodes {
 		updated := *n
-		updated.Stores = []string{"replica"}
+		updated.HasTables = true
 		sim.apply(fsm.RegisterNode{Node: updated})
 	}
 	p, err := Preview(sim.topo, topology.Scenario{Add: []topology.Node{{ID: nodeID(3)}}}, sim.settings)

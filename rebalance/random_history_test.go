@@ -19,11 +19,8 @@ func TestPlan_ConvergesAfterRandomOperations(t *testing.T) {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
 			t.Parallel()
 			h := &randomHistory{rng: rand.New(rand.NewPCG(seed, 2)), failing: make(map[int]bool)}
-			var stores []string
-			if seed%4 >= 2 { // With tables, the minimum of in-sync replicas applies.
-				stores = []string{topology.TableStore}
-			}
-			h.simCluster = newSimCluster(t, 1+h.rng.IntN(40), 1+h.rng.IntN(3), 3, stores...)
+			hasTables := seed%4 >= 2 // With tables, the minimum of in-sync replicas applies.
+			h.simCluster = newSimClusterWith(t, 1+h.rng.IntN(40), 1+h.rng.IntN(3), 3, hasTables)
 			h.nodes = 3
 			for range 30 {
 				h.randomEvent()

@@ -12,7 +12,7 @@ import (
 
 // newTableCluster returns a balanced cluster with tables, 64 partitions and three replicas. It is past its formation.
 func newTableCluster(t *testing.T, nodes int) *simCluster {
-	sim := newSimCluster(t, 64, 3, nodes, topology.TableStore)
+	sim := newSimClusterWith(t, 64, 3, nodes, withTables)
 	sim.converge()
 	sim.advance(time.Hour)
 	sim.converge()
@@ -165,7 +165,7 @@ func TestNewcomer_RolloutNeverStopsANeededNode(t *testing.T) {
 	} {
 		for _, exits := range []bool{false, true} {
 			t.Run(fmt.Sprintf("%+v/exits=%t", test, exits), func(t *testing.T) {
-				sim := newSimCluster(t, 16, test.factor, 0, topology.TableStore)
+				sim := newSimClusterWith(t, 16, test.factor, 0, withTables)
 				sim.customize = func(i int, n *topology.Node) { n.Zone = fmt.Sprint(i % test.zones) }
 				for i := range test.nodes {
 					sim.join(i)

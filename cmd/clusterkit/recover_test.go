@@ -45,7 +45,7 @@ func TestPrintOffline_GroupsByInSyncNodes(t *testing.T) {
 
 func TestPrintMinInSync_ExplainsHowToLowerIt(t *testing.T) {
 	t.Parallel()
-	node := &topology.Node{Stores: []string{topology.TableStore}}
+	node := &topology.Node{HasTables: true}
 	topo := &topology.Topology{Config: topology.Config{ReplicationFactor: 3}, Nodes: []*topology.Node{node, node, node}}
 	topo.Partitions = []*topology.Partition{{ReachedThreeReplicas: true}}
 	var out strings.Builder

@@ -50,8 +50,7 @@ type Stores struct {
 	tables     tablehost.Service // nil if the program declares no tables
 
 	// open sets these fields, before the node joins its cluster.
-	names         []string               // the value of topology.Node.Stores
-	onDisk        []string               // the names of the stores that have data in DataDir
+	tablesOnDisk  bool                   // the value of topology.Node.TablesOnDisk
 	tableReplicas tablehost.Replicas     // nil without tables
 	declarations  []fsm.TableDeclaration // nil without tables
 	rebuild       *tableRebuild          // nil unless the table store is damaged
@@ -101,17 +100,14 @@ func (s *Stores) readMarkers() error {
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return fmt.Errorf("clusterkit: %w", err)
 	}
-	if s.attachedTables() != nil {
-		s.names = []string{topology.TableStore}
-	}
 	for _, marker := range markers {
 		name := marker.Name()
-		if !slices.Contains(s.names, name) {
+		if name != topology.TableStore || s.attachedTables() == nil {
 			return fmt.Errorf("clusterkit: DataDir %s has the store %q, which the program lacks: declare its tables "+
 				"before Start; to discard it, stop all nodes and delete %[2]s and stores/%[2]s in each "+
 				"DataDir, and the directory machines if it has one", s.config.DataDir, name)
 		}
-		s.onDisk = append(s.onDisk, name)
+		s.tablesOnDisk = true
 	}
 	return nil
 }

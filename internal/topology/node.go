@@ -48,12 +48,11 @@ type Node struct {
 	NonVoter bool `json:",omitempty"`
 	// Services maps the name of each service that the node offers to its address.
 	Services map[string]string
-	// Stores names the replicated stores that the node's program declares. In package replica, all tables together
-	// form one store, [TableStore]. See [Topology.NodeWithoutStore].
-	Stores []string `json:",omitempty"`
-	// EnabledStores lists the Stores that the node's data directory records as enabled. It is set only in a
-	// registration request, and is always empty in a Topology.
-	EnabledStores []string `json:",omitempty"`
+	// HasTables reports whether the node's program declares tables of package replica. See [Topology.TablesEnabled].
+	HasTables bool `json:",omitempty"`
+	// TablesOnDisk reports whether the node's data directory records that tables are enabled. It is set only in a
+	// registration request, and is always false in a Topology.
+	TablesOnDisk bool `json:",omitempty"`
 	// Tables has the sorted names of the tables that the node's program declares. The node also serves all other
 	// tables in Topology.Tables.
 	Tables []string `json:",omitempty"`
@@ -146,7 +145,7 @@ func (n *Node) Process() Incarnation { return Incarnation{UUID: n.UUID, Number: 
 
 // DeclaresStore reports whether the program has tables or a store of its own. A program without them may still have
 // data, which only [Node.Storage] tells. See [Topology.LacksStoreFor].
-func (n *Node) DeclaresStore() bool { return n.HasOwnStore() || slices.Contains(n.Stores, TableStore) }
+func (n *Node) DeclaresStore() bool { return n.HasOwnStore() || n.HasTables }
 
 // DrainRequested reports whether the node's intent is IntentDrain or IntentLeave. Such a node may be about to exit.
 func (n *Node) DrainRequested() bool { return n.Intent == IntentDrain || n.Intent == IntentLeave }

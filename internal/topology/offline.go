@@ -75,7 +75,7 @@ func (t *Topology) OfflineStatus(p *Partition) (status OfflineGroup, offline boo
 // other replicas. A node with tables still has those, and they may be the newest.
 func (t *Topology) IsLostDisk(p *Partition, nodeID string) bool {
 	r, n := p.Replica(nodeID), t.Node(nodeID)
-	return r != nil && p.HasFullerReplica(r) && n.Storage == StorageDurable && !slices.Contains(n.Stores, TableStore)
+	return r != nil && p.HasFullerReplica(r) && n.Storage == StorageDurable && !n.HasTables
 }
 
 // OfflinePartitions returns the offline partitions, grouped by the nodes that can bring them back. The result

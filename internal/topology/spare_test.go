@@ -46,7 +46,7 @@ func sparePartition(t *testing.T, factor int, tables bool, nodes, move string) (
 			}
 		}
 		if tables {
-			n.Stores = []string{TableStore}
+			n.HasTables = true
 		}
 		topo.Nodes = append(topo.Nodes, n)
 		if !slices.Contains(attributes, "empty") {

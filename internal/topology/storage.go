@@ -28,7 +28,7 @@ const ReasonNoCopyHook = "the other nodes have a hook that copies, and this node
 // n has none. A canary that adds a hook thus blocks no other node. A program may also move on to tables, or give up its
 // store once an operator drains all those nodes. See [Topology.LacksStoreFor] for nodes that never have a store.
 func (t *Topology) NeedsCopyHook(n *Node) bool {
-	if n.Hooks&CopyHooks != 0 || slices.Contains(n.Stores, TableStore) {
+	if n.Hooks&CopyHooks != 0 || n.HasTables {
 		return false
 	}
 	storeStays := false

@@ -2,29 +2,32 @@ package topology
 
 import "slices"
 
-// TableStore is the name in Node.Stores of the store that holds the tables of package replica.
+// TableStore names the store that holds the tables of package replica, in a DataDir and in a backup.
 const TableStore = "replica"
 
-// HasTables reports whether any node declares [TableStore]. It takes O(nodes) time.
+// HasTables reports whether any node declares tables. It takes O(nodes) time.
 func (t *Topology) HasTables() bool {
-	return slices.ContainsFunc(t.Nodes, func(n *Node) bool { return slices.Contains(n.Stores, TableStore) })
+	return slices.ContainsFunc(t.Nodes, func(n *Node) bool { return n.HasTables })
 }
 
 // HasStores reports whether any node has tables or a store of its own, so that writes need
 // [Topology.MinInSyncReplicas]. It takes O(nodes) time.
 func (t *Topology) HasStores() bool { return slices.ContainsFunc(t.Nodes, (*Node).DeclaresStore) }
 
-// NodeWithoutStore returns a node that does not declare the store, whether that node is active or down. It
-// ignores retired nodes and [Topology.DatalessNodes], and returns nil if the store is enabled. It takes O(nodes) time,
-// or O(nodes + partitions) if a node without the store is down or ForwardOnly.
+// TablesEnabled reports whether every node that may have data declares tables. From then on, the cluster rejects nodes
+// that declare none.
 //
-// A replica's state covers all stores on its node. A node without the store would appear to be in-sync while it
-// has none of the store's data. A store is therefore enabled only when every node declares it. From then on, the
-// cluster rejects nodes that do not declare it.
-func (t *Topology) NodeWithoutStore(store string) *Node {
+// Tables wait for that, because a replica's state covers all stores on its node. A node without tables would appear to
+// be in-sync while it has none of their data.
+func (t *Topology) TablesEnabled() bool { return t.HasTables() && t.NodeWithoutTables() == nil }
+
+// NodeWithoutTables returns a node that declares no tables, whether that node is active or down. It ignores retired
+// nodes and [Topology.DatalessNodes], and returns nil if [Topology.TablesEnabled]. It takes O(nodes) time, or
+// O(nodes + partitions) if a node without tables is down or ForwardOnly.
+func (t *Topology) NodeWithoutTables() *Node {
 	var retired, dataless map[string]bool
 	for _, n := range t.Nodes {
-		if slices.Contains(n.Stores, store) {
+		if n.HasTables {
 			continue
 		}
 		if n.State == NodeDown && retired == nil {

@@ -19,10 +19,9 @@ const (
 	MaxServices = 32
 
 	maxIDBytes      = textcheck.MaxIDBytes // IDs, service names, zones and the cluster name
-	maxNameBytes    = 128                  // node names and store names
+	maxNameBytes    = 128                  // node names
 	maxAddressBytes = 262                  // enough for a DNS name of 255 bytes, a colon and a port
 	maxServiceBytes = 256                  // a service address, which may be a URL
-	maxStores       = 64                   // per node; each store allocates a file of 128 MiB
 )
 
 // Validate checks the fields that a node sets when it registers. The error names the first invalid field and its
@@ -55,13 +54,8 @@ func (n Node) Validate() error {
 		return fmt.Errorf("node Storage %d: use 0 to %d", n.Storage, StorageNone)
 	case len(n.Services) > MaxServices:
 		return fmt.Errorf("node Services has %d entries: use at most %d", len(n.Services), MaxServices)
-	case len(n.Stores) > maxStores ||
-		slices.ContainsFunc(n.Stores, func(s string) bool { return !textcheck.IsPrintable(s, maxNameBytes) }):
-		return fmt.Errorf("node Stores: use at most %d, with names of at most %d printable bytes",
-			maxStores, maxNameBytes)
-	case len(n.EnabledStores) > len(n.Stores) ||
-		slices.ContainsFunc(n.EnabledStores, func(s string) bool { return !slices.Contains(n.Stores, s) }):
-		return fmt.Errorf("node lists an enabled store that is not in Stores %q", n.Stores)
+	case n.TablesOnDisk && !n.HasTables:
+		return fmt.Errorf("node has TablesOnDisk without HasTables: declare the tables")
 	}
 	for _, a := range []struct{ field, addr string }{
 		{"IP", n.IP}, {"RaftAddr", n.RaftAddr}, {"GossipAddr", n.GossipAddr},

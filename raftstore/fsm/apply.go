@@ -80,7 +80,7 @@ func (d *draft) applyCommand(c Command) Outcome {
 // completeEntry applies the rules that depend on the result of a whole entry. No node sees the states between its
 // commands, so those states enable no store and clear no mark.
 func (d *draft) completeEntry() {
-	d.completeEnabledStores()
+	d.completeEnabledTables()
 	d.forgetUndeclaredSingletons()
 	d.completePartitions()
 	if d.next.Splitting != nil && d.affectsAllPartitions() { // A store that is down may have left the in-sync sets.

@@ -94,7 +94,9 @@ func (c RegisterNode) register(d *draft) Outcome {
 	if c.Bootstraps {
 		d.next.BootstrapNode = topology.NodeAddress{ID: n.ID, RaftAddr: n.RaftAddr}
 	}
-	d.addStoresToAllNodes(c.Node.EnabledStores)
+	if c.Node.TablesOnDisk {
+		d.enableTables()
+	}
 	if n.ReportsPositions && n.Storage == topology.StorageDurable && !lostData {
 		d.forgetAbsentee(n.ID, n.UUID)
 	} else {
@@ -112,10 +114,9 @@ func (c RegisterNode) register(d *draft) Outcome {
 func (d *draft) newNodeRecord(n topology.Node) *topology.Node {
 	n.Weight = max(n.Weight, 1)
 	n.Services = maps.Clone(n.Services)
-	n.Stores = slices.Clone(n.Stores)
 	n.Tables = slices.Clone(n.Tables)
 	n.Workloads = slices.Clone(n.Workloads)
-	n.EnabledStores = nil
+	n.TablesOnDisk = false
 	n.State = topology.NodeActive
 	n.Reason = ""
 	n.JoinIndex = d.index
@@ -204,7 +205,7 @@ func (d *draft) reactivateReplicas(n *topology.Node, event topology.ReplicaEvent
 		if isEmptied && p.Primary != "" { // A copy in flight may have read from the empty store.
 			d.restartCopies(p, func(r topology.Replica) bool { return r.State == topology.ReplicaLearner })
 		}
-		hasNewestTables := hadLastCopy && slices.Contains(n.Stores, topology.TableStore)
+		hasNewestTables := hadLastCopy && n.HasTables
 		if isEmptied && hasNewestTables && needsNoOperator && !p.HasFullerReplica(r) {
 			d.resume(p, r) // Every store is empty, and any other winner could lose writes to the tables as well.
 			d.cancelMoveIfInvalid(p)
@@ -408,6 +409,6 @@ func SameRecord(n, other *topology.Node) bool {
 		n.Zone == other.Zone && (n.WeightSet || n.Weight == other.Weight) && n.Storage == other.Storage &&
 		n.ForwardOnly == other.ForwardOnly && n.NonVoter == other.NonVoter &&
 		n.Release == other.Release && clusterVersions(n) == clusterVersions(other) &&
-		maps.Equal(n.Services, other.Services) && slices.Equal(n.Stores, other.Stores) &&
+		maps.Equal(n.Services, other.Services) && n.HasTables == other.HasTables &&
 		slices.Equal(n.Tables, other.Tables)
 }

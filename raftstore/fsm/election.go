@@ -320,7 +320,7 @@ func (d *draft) markPartialCopies(i int) {
 
 // MayHavePartialCopies reports whether the node's positions come from OnPosition, so that a copy invalidates them.
 func MayHavePartialCopies(n *topology.Node) bool {
-	return n.ReportsPositions && !slices.Contains(n.Stores, topology.TableStore)
+	return n.ReportsPositions && !n.HasTables
 }
 
 // markUpToDateReplicas maintains Replica.UpToDate for partition i.

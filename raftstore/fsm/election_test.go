@@ -54,7 +54,7 @@ func (m *diskModel) step(forgets bool) {
 		if forgets && m.random.IntN(3) == 0 {
 			m.disks[node] = m.disks[node][:m.random.IntN(len(m.disks[node])+1)]
 		}
-		m.do("register %s inc=%d positions stores=replica", node, m.topo.Node(node).Incarnation+1)
+		m.do("register %s inc=%d positions tables", node, m.topo.Node(node).Incarnation+1)
 	case m.random.IntN(5) == 0:
 		m.do("fail %s", node)
 	case m.random.IntN(12) == 0:
@@ -98,7 +98,7 @@ func TestElection_NeverLosesAWriteSilently(t *testing.T) {
 			disks: map[string][]topology.Position{},
 		}
 		m.do("bootstrap")
-		m.do("register a b c positions stores=replica")
+		m.do("register a b c positions tables")
 		m.do("place 0 a b c")
 		m.write(m.topo.Partitions[0])
 		for range 80 {
@@ -122,7 +122,7 @@ func electStandIn(t *testing.T) (s *script, report func(node string, epoch, sequ
 	s = &script{t: t, topo: &topology.Topology{}}
 	report = func(node string, epoch, sequence uint64) {
 		incarnation := s.topo.Node(node).Incarnation + 1
-		s.run(fmt.Sprintf("register %s inc=%d positions stores=replica", node, incarnation))
+		s.run(fmt.Sprintf("register %s inc=%d positions tables", node, incarnation))
 		last := topology.Position{Known: true, Epoch: epoch, Sequence: sequence}
 		s.index++
 		s.topo, _ = Apply(s.topo, s.index, Entry{Commands: []Command{ReportPositions{
@@ -131,7 +131,7 @@ func electStandIn(t *testing.T) (s *script, report func(node string, epoch, sequ
 		}}})
 	}
 	for _, line := range []string{
-		"bootstrap", "register a b c positions stores=replica", "place 0 b a c", "ack 0 a copied", "ack 0 c copied",
+		"bootstrap", "register a b c positions tables", "place 0 b a c", "ack 0 a copied", "ack 0 c copied",
 		"fail a", "fail b", "fail c",
 	} {
 		s.run(line)

@@ -343,7 +343,7 @@ func (h *history) randomRegistration(id string) Command {
 			n.Storage = topology.StorageVolatile
 		}
 		n.ForwardOnly = n.Incarnation%5 == 3
-		n.Stores = [][]string{nil, {"log"}}[min(1, h.pick(4))] // no store one time in 4
+		n.HasTables = h.pick(4) > 0 // no tables one time in 4
 		switch h.pick(8) {
 		case 0:
 			n.UUID = fmt.Sprintf("%s-%d", id, h.index+1)

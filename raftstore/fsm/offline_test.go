@@ -50,7 +50,7 @@ func TestOffline_AdvisesNoLossWhileAnElectionWillEnd(t *testing.T) {
 	t.Parallel()
 	s := &script{t: t, topo: &topology.Topology{}}
 	for _, line := range []string{
-		"bootstrap partitions=2", "register a b c positions stores=replica",
+		"bootstrap partitions=2", "register a b c positions tables",
 		"place 0 a b", "ack 0 b copied", "place 1 b c", "ack 1 c copied",
 	} {
 		s.run(line)
@@ -65,7 +65,7 @@ func TestOffline_AdvisesNoLossWhileAnElectionWillEnd(t *testing.T) {
 		}
 	}
 	check("before the survivor registers")
-	s.run("register a inc=2 positions stores=replica")
+	s.run("register a inc=2 positions tables")
 	check("before it reports")
 	s.run("position a 5")
 	check("while the leader waits for late replicas")

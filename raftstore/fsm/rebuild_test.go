@@ -129,7 +129,7 @@ func checkRebuilds(before *topology.Topology, prev, next *topology.Partition, c 
 // Node c has copied the partition again, but its primary fails before it can record that.
 func TestRebuildTables_CopiedReplicaWinsIfItIsTheNewest(t *testing.T) {
 	for position, want := range map[string]string{"60": "c", "0": "b"} {
-		const program = " positions stores=replica"
+		const program = " positions tables"
 		s := &script{t: t, topo: &topology.Topology{}}
 		for _, line := range []string{
 			"bootstrap", "register a b c" + program, "place 0 a b c", "ack 0 b copied", "ack 0 c copied",

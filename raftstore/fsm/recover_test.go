@@ -41,14 +41,14 @@ func TestRecover_ElectsTheOnlySurvivor(t *testing.T) {
 	for _, survivors := range [][]string{{"u-a"}, {"u-a", "u-b"}} {
 		s := &script{t: t, topo: &topology.Topology{}}
 		for _, line := range []string{
-			"bootstrap", "register a b c positions stores=replica", "place 0 a b c", "ack 0 b copied", "ack 0 c copied",
+			"bootstrap", "register a b c positions tables", "place 0 a b c", "ack 0 b copied", "ack 0 c copied",
 		} {
 			s.run(line)
 		}
 		s.index += RecoveryGap
 		s.topo = Recover(s.topo, s.index, 1, survivors)
 
-		s.run("register a inc=2 positions stores=replica")
+		s.run("register a inc=2 positions tables")
 		s.run("position a 5")
 		s.run("promote 0")
 
@@ -61,7 +61,7 @@ func TestRecover_ElectsTheOnlySurvivor(t *testing.T) {
 // The lost majority may have committed anything, so no survivor can prove that it has every write.
 func TestRecover_RecordsAPossibleLossWhenAPartitionResumes(t *testing.T) {
 	t.Parallel()
-	for _, program := range []string{"positions stores=replica", ""} {
+	for _, program := range []string{"positions tables", ""} {
 		s := &script{t: t, topo: &topology.Topology{}}
 		for _, line := range []string{"bootstrap", "register a b " + program, "place 0 a b", "ack 0 b copied"} {
 			s.run(line)

@@ -25,7 +25,7 @@ import (
 //	bootstrap partitions=2 rf=3 [unclean]
 //	register a b [inc=2] [uuid=x] [weight=3]     one RegisterNode for each node
 //	         [volatile] [leaving]                set StorageVolatile, RegisterNode.Leaving
-//	         [stores=x,y] [enabled=x,y]          set Node.Stores, Node.EnabledStores
+//	         [tables] [on-disk]                  set Node.HasTables, Node.TablesOnDisk
 //	         [positions]                         set Node.ReportsPositions
 //	         [forwards] [nonvoter]               set Node.ForwardOnly, Node.NonVoter
 //	         [generation=1]                      set Node.StoreGeneration
@@ -129,15 +129,16 @@ func (s *script) parse(line string) []Command {
 			if u, ok := opts["uuid"]; ok {
 				n.UUID = u
 			}
-			n.Stores = strings.Fields(strings.ReplaceAll(opts["stores"], ",", " "))
-			n.EnabledStores = strings.Fields(strings.ReplaceAll(opts["enabled"], ",", " "))
+			n.HasTables = slices.Contains(words, "tables")
+			n.TablesOnDisk = slices.Contains(words, "on-disk")
 			if slices.Contains(words, "volatile") {
 				n.Storage = topology.StorageVolatile
 			}
 			n.ReportsPositions = slices.Contains(words, "positions")
 			n.ForwardOnly = slices.Contains(words, "forwards")
 			n.NonVoter = slices.Contains(words, "nonvoter")
-			if !slices.Contains([]string{"positions", "volatile", "leaving", "forwards", "nonvoter"}, id) {
+			flags := []string{"positions", "volatile", "leaving", "forwards", "nonvoter", "tables", "on-disk"}
+			if !slices.Contains(flags, id) {
 				commands = append(commands, RegisterNode{Node: n, Leaving: slices.Contains(words, "leaving")})
 			}
 		}

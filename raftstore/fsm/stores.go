@@ -7,26 +7,13 @@ import (
 	"github.com/skshohagmiah/clusterkit/internal/topology"
 )
 
-// EnabledStores returns the stores that every node declares. Topology.NodeWithoutStore explains the rule.
-func EnabledStores(t *topology.Topology) []string {
-	var declared []string
-	for _, n := range t.Nodes {
-		for _, store := range n.Stores {
-			if !slices.Contains(declared, store) {
-				declared = append(declared, store)
-			}
-		}
-	}
-	return slices.DeleteFunc(declared, func(store string) bool { return t.NodeWithoutStore(store) != nil })
-}
-
 // CheckStores checks whether the stores of n allow it to register. If they do not, it returns a conflicting node and
 // an error. There are three kinds of conflict:
 //
 //   - n has restarted with StorageNone, and would count as a copy of a store that other nodes still have.
-//   - The data directory of n has an enabled store that another active node does not declare.
-//   - The cluster has an enabled store that n does not declare. An existing member is exempt while all other nodes
-//     are down. That is how an operator removes a store.
+//   - The data directory of n has enabled tables, and another active node declares none.
+//   - The cluster has enabled tables, and n declares none. An existing member is exempt while all other nodes
+//     are down. That is how an operator removes all tables.
 //
 // A ForwardOnly node without replicas needs no store, and counts as neither of those other nodes.
 func CheckStores(t *topology.Topology, n *topology.Node) (*topology.Node, error) {
@@ -38,12 +25,11 @@ func CheckStores(t *topology.Topology, n *topology.Node) (*topology.Node, error)
 	isActivePeer := func(other *topology.Node) bool {
 		return other.UUID != n.UUID && other.State == topology.NodeActive && !dataless[other.ID]
 	}
-	for _, store := range n.EnabledStores {
-		for _, other := range t.Nodes {
-			if isActivePeer(other) && !slices.Contains(other.Stores, store) {
-				return other, fmt.Errorf("node %s has the store %q, which node %s does not declare: "+
-					"stop node %[3]s, and declare the same tables and stores on both nodes", n.ID, store, other.ID)
-			}
+	for _, other := range t.Nodes {
+		if n.TablesOnDisk && isActivePeer(other) && !other.HasTables {
+			return other, fmt.Errorf("node %s has the store %q, which node %s does not declare: "+
+				"stop node %[3]s, and declare the same tables and stores on both nodes",
+				n.ID, topology.TableStore, other.ID)
 		}
 	}
 	isMember := t.NodeByUUID(n.UUID) != nil
@@ -52,12 +38,10 @@ func CheckStores(t *topology.Topology, n *topology.Node) (*topology.Node, error)
 	if (isMember && peerIndex < 0) || (n.ForwardOnly && !hasData) {
 		return nil, nil
 	}
-	for _, store := range EnabledStores(t) {
-		if !slices.Contains(n.Stores, store) {
-			return t.Nodes[max(0, peerIndex)], fmt.Errorf("the cluster has the store %q, which node %s does not "+
-				"declare: declare the same tables and stores as the other nodes, or stop all nodes to remove the store",
-				store, n.ID)
-		}
+	if t.TablesEnabled() && !n.HasTables {
+		return t.Nodes[max(0, peerIndex)], fmt.Errorf("the cluster has the store %q, which node %s does not "+
+			"declare: declare the same tables and stores as the other nodes, or stop all nodes to remove the store",
+			topology.TableStore, n.ID)
 	}
 	return nil, nil
 }
@@ -77,39 +61,33 @@ func storeNodeRelyingOn(t *topology.Topology, n *topology.Node) *topology.Node {
 	return t.Nodes[i]
 }
 
-// addStoresToAllNodes enables stores by adding them to the record of every node that may have data.
+// enableTables sets HasTables in the record of every node that may have data.
 //
-// A registering node serves the stores that its data directory records as enabled, even if the other nodes' records
-// lack them. After this call, new nodes also treat those stores as enabled, and no node can register without
-// them.
-func (d *draft) addStoresToAllNodes(stores []string) {
+// A registering node serves tables if its data directory records them as enabled, even if the other nodes' records
+// lack them. After this call, new nodes also treat tables as enabled, and no node can register without them.
+func (d *draft) enableTables() {
 	dataless := d.next.DatalessNodes()
-	for _, store := range stores {
-		for _, n := range d.next.Nodes {
-			if !slices.Contains(n.Stores, store) && !dataless[n.ID] {
-				d.mutableNode(n).Stores = append(slices.Clip(n.Stores), store)
-			}
+	for _, n := range d.next.Nodes {
+		if !n.HasTables && !dataless[n.ID] {
+			d.mutableNode(n).HasTables = true
 		}
 	}
 }
 
-// completeEnabledStores finishes enabling the stores that the entry has enabled.
+// completeEnabledTables finishes enabling tables, if the entry has enabled them.
 //
 // It adds them to the records of retired nodes, so that they stay enabled if such a node stops being retired. It also
-// gives every learner a new session. Acknowledgements in flight must be rejected, because they do not cover the new
-// stores.
-func (d *draft) completeEnabledStores() {
+// gives every learner a new session. Acknowledgements in flight must be rejected, because they do not cover the
+// tables.
+func (d *draft) completeEnabledTables() {
 	mayBeExempt := func(n *topology.Node) bool { return n.State == topology.NodeDown || n.ForwardOnly }
 	if !d.nodesCloned && !slices.ContainsFunc(d.next.Nodes, mayBeExempt) {
 		return // No node record changed, and no node can have become exempt by losing its last replica.
 	}
-	stores := slices.DeleteFunc(EnabledStores(&d.next), func(store string) bool {
-		return d.base.NodeWithoutStore(store) == nil
-	})
-	if len(stores) == 0 {
+	if !d.next.TablesEnabled() || d.base.NodeWithoutTables() == nil {
 		return
 	}
-	d.addStoresToAllNodes(stores)
+	d.enableTables()
 	for i, p := range d.next.Partitions {
 		for k, r := range p.Replicas {
 			if r.State == topology.ReplicaLearner {

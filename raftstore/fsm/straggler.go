@@ -42,7 +42,7 @@ func (d *draft) recordStraggler(n *topology.Node, reason topology.DownReason) {
 	hasExited := reason == topology.DownCrash || reason == topology.DownStopped
 	s := topology.Straggler{Node: n.ID, Process: n.Process(), Registration: n.StateIndex, RideThrough: n.RideThrough}
 	delaysWork := slices.ContainsFunc(n.Workloads, func(w topology.Workload) bool { return s.Delays(w.Kind) })
-	mayHaveLocks := slices.Contains(n.Stores, topology.TableStore)
+	mayHaveLocks := n.HasTables
 	if n.State != topology.NodeActive || hasExited || (!delaysWork && !mayHaveLocks) {
 		return
 	}

@@ -53,7 +53,7 @@ func (m *jobModel) step(before, after *topology.Topology, e Entry) error {
 func TestFailNode_RecordsAStragglerOnlyIfWorkMayRemain(t *testing.T) {
 	route := []topology.Workload{{Kind: topology.WorkloadRoute, Name: "rooms"}}
 	withJobs := topology.Node{Workloads: testWorkloads, RideThrough: time.Second}
-	withTables := topology.Node{Stores: []string{topology.TableStore}, RideThrough: time.Second}
+	withTables := topology.Node{HasTables: true, RideThrough: time.Second}
 	for name, test := range map[string]struct {
 		node                              topology.Node
 		reason                            topology.DownReason

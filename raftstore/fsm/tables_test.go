@@ -17,14 +17,14 @@ type checkedCluster struct {
 
 // newCheckedCluster returns a cluster in which the nodes n0, n1 and so on have an in-sync replica of every partition.
 // n0 is the primary.
-func newCheckedCluster(t *testing.T, config topology.Config, nodes int, stores ...string) *checkedCluster {
+func newCheckedCluster(t *testing.T, config topology.Config, nodes int) *checkedCluster {
 	c := &checkedCluster{t: t, topo: &topology.Topology{}}
 	config.ClusterName = "c"
 	c.apply(Bootstrap{ClusterID: "c", Config: config})
 	var ids []string
 	for i := range nodes {
 		ids = append(ids, fmt.Sprint("n", i))
-		c.apply(RegisterNode{Node: topology.Node{ID: ids[i], UUID: ids[i], Incarnation: 1, Stores: stores}})
+		c.apply(RegisterNode{Node: topology.Node{ID: ids[i], UUID: ids[i], Incarnation: 1}})
 	}
 	for i := range config.PartitionCount {
 		c.apply(Place{Partition: i, Replicas: ids})
@@ -61,15 +61,16 @@ func (c *checkedCluster) split() Outcome {
 }
 
 func TestSplit_StopsAtBucketsOnlyWithTables(t *testing.T) {
-	for store, want := range map[string]int{topology.TableStore: 4, "log-a": 8} {
-		c := newCheckedCluster(t, topology.Config{PartitionCount: 2, ReplicationFactor: 1, Buckets: 4}, 1, store)
+	for hasTables, want := range map[bool]int{true: 4, false: 8} {
+		c := newCheckedCluster(t, topology.Config{PartitionCount: 2, ReplicationFactor: 1, Buckets: 4}, 1)
+		c.apply(RegisterNode{Node: topology.Node{ID: "n0", UUID: "n0", Incarnation: 1, HasTables: hasTables}})
 		c.split()
 		outcome := c.split()
 		if len(c.topo.Partitions) != want || c.topo.Buckets != want || c.topo.InitialPartitions != 2 {
-			t.Errorf("%s: got %d partitions, %d buckets and %d initial partitions, want %d, %[5]d and 2",
-				store, len(c.topo.Partitions), c.topo.Buckets, c.topo.InitialPartitions, want)
+			t.Errorf("tables %t: got %d partitions, %d buckets and %d initial partitions, want %d, %[5]d and 2",
+				hasTables, len(c.topo.Partitions), c.topo.Buckets, c.topo.InitialPartitions, want)
 		}
-		if store == topology.TableStore && !strings.Contains(outcome.Reason, "its 4 buckets") {
+		if hasTables && !strings.Contains(outcome.Reason, "its 4 buckets") {
 			t.Errorf("got %+v, want a refusal that names the buckets", outcome)
 		}
 	}

@@ -13,7 +13,7 @@ const leaseDuration = 400 * ms
 // requireThreeReplicas makes every write need three in-sync replicas. Partition 3 then refuses writes.
 func (w *witness) requireThreeReplicas() {
 	withTables := *w.topology.Node("a")
-	withTables.Stores = []string{topology.TableStore}
+	withTables.HasTables = true
 	after := *w.topology
 	after.Nodes = append([]*topology.Node{&withTables}, after.Nodes[1:]...)
 	w.topology = &after

@@ -69,7 +69,7 @@ var healthCases = []struct {
 	}},
 	{"critical too_few_in_sync node_down@b paused", "or run clusterkit resume", func(c *cluster) {
 		c.crashFollower()
-		c.a.Stores, c.Settings.MinInSyncReplicas = []string{topology.TableStore}, 2
+		c.a.HasTables, c.Settings.MinInSyncReplicas = true, 2
 		c.Pause = &topology.Pause{Reason: topology.PauseOperator}
 	}},
 	{"critical no_intact_replica damaged@a damaged@b", "delete no data", func(c *cluster) {

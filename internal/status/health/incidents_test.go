@@ -17,7 +17,7 @@ func (c *cluster) addThirdReplica(state topology.ReplicaState) {
 }
 
 func (c *cluster) requireTwoReplicas() {
-	c.a.Stores, c.Settings.MinInSyncReplicas = []string{topology.TableStore}, 2
+	c.a.HasTables, c.Settings.MinInSyncReplicas = true, 2
 }
 
 func stopStore(n *topology.Node) {

@@ -169,7 +169,7 @@ func TestRetire_EmptyNodeDoesNotBlockNewStore(t *testing.T) {
 			nodes[i] = c.restart(old)
 			awaitReady(t, nodes[i])
 		}
-		if n := nodes[2].Topology().NodeWithoutStore(topology.TableStore); n != nil {
+		if n := nodes[2].Topology().NodeWithoutTables(); n != nil {
 			t.Fatalf("%s keeps the store from being enabled", n.ID)
 		}
 		c.setUp = nil

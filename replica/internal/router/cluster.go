@@ -88,7 +88,7 @@ func (c nodeCluster) Diagnose() error {
 	if !t.Bootstrapped() {
 		return errors.New("this node has not joined a cluster yet: call Start and WaitReady first")
 	}
-	if n := t.NodeWithoutStore(topology.TableStore); n != nil {
+	if n := t.NodeWithoutTables(); n != nil {
 		return fmt.Errorf("%w: node %s declares no tables: update its program or remove it",
 			tableerr.ErrUnknownTable, n.ID)
 	}

@@ -59,7 +59,7 @@ func (s *Server) followTopology() {
 		version = t.Version
 		if !following {
 			self := t.Node(s.config.Host.ID())
-			if self == nil || self.Incarnation != node.Incarnation() || t.NodeWithoutStore(topology.TableStore) != nil {
+			if self == nil || self.Incarnation != node.Incarnation() || t.NodeWithoutTables() != nil {
 				continue
 			}
 			if err := s.enable(); err != nil {
@@ -99,7 +99,7 @@ func (s *Server) setTopology(t *topology.Topology) error {
 // tablesEnabled reports whether every node declares tables. Until then there is no table data. Learners start
 // a new session when the last node declares tables.
 func (s *Server) tablesEnabled() bool {
-	return s.config.Host.Topology().NodeWithoutStore(topology.TableStore) == nil
+	return s.config.Host.Topology().NodeWithoutTables() == nil
 }
 
 // Drain implements tablehost.Replicas.

@@ -129,7 +129,7 @@ func (f *fixture) start(id string) *fakeHost {
 	})
 	f.t.Cleanup(func() { _ = h.stop() })
 	f.commit(fsm.RegisterNode{Node: topology.Node{
-		ID: id, UUID: id, Incarnation: h.incarnation, Stores: []string{topology.TableStore},
+		ID: id, UUID: id, Incarnation: h.incarnation, HasTables: true,
 	}})
 	return h
 }

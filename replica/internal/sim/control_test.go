@@ -160,7 +160,7 @@ func (p *process) contactControl() {
 		}
 		s.commit(fsm.RegisterNode{Node: topology.Node{
 			ID: p.id, UUID: p.id, Incarnation: p.incarnation, Storage: storage,
-			ReportsPositions: !s.volatile, Stores: []string{topology.TableStore},
+			ReportsPositions: !s.volatile, HasTables: true,
 			IP: p.id + ":1", RaftAddr: p.id + ":2", GossipAddr: p.id + ":3",
 		}})
 	}

@@ -17,7 +17,7 @@ import (
 func (s *simulation) dropTable(name string) {
 	// A node that comes and goes within the entry creates the table.
 	creator := topology.Node{ID: "creator", UUID: "creator", Incarnation: 1, Tables: []string{name}}
-	creator.Stores = s.topology.Nodes[0].Stores
+	creator.HasTables = s.topology.Nodes[0].HasTables
 	s.commit(fsm.RegisterNode{Node: creator, Tables: []fsm.TableDeclaration{{Name: name}}},
 		fsm.FailNode{Node: creator.ID, UUID: creator.UUID, Incarnation: 1}, fsm.RemoveNode{Node: creator.ID})
 	if !s.commit(fsm.DropTable{Name: name}) {

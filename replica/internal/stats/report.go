@@ -179,7 +179,7 @@ func checkServesTables(node *topology.Node) error {
 	if node.State != topology.NodeActive {
 		return fmt.Errorf("the node is %s", node.State)
 	}
-	if !slices.Contains(node.Stores, topology.TableStore) {
+	if !node.HasTables {
 		return errors.New("the node declares no tables")
 	}
 	return nil
