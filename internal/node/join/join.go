@@ -176,12 +176,18 @@ func (j *Joiner) rejoin(ctx context.Context, clusterID string) (Target, error) {
 
 // checkClusterVersion refuses a cluster that is too new for this release, before a new node opens its cluster port.
 // The member at addr may lag behind the cluster, so only the leader can decide that the cluster is too old.
+//
+// A cluster of an unreleased build is refused here too. Its leader could not decode the registration, and would answer
+// with the advice that suits itself: to use a newer release.
 func checkClusterVersion(info ckhttp.JoinInfo, addr string) error {
-	if info.ClusterVersion <= version.Cluster().Max {
+	refusal := version.Cluster().Refusal
+	if 0 < info.ClusterVersion && info.ClusterVersion < version.FirstCluster {
+		refusal = version.Cluster().RefusalOfUnreleased
+	} else if info.ClusterVersion <= version.Cluster().Max {
 		return nil
 	}
 	return fsm.OutcomeIncompatibleVersion.Errorf("%w: %s", ErrRefused,
-		version.Cluster().Refusal("the cluster at "+addr+" has version", info.ClusterVersion))
+		refusal("the cluster at "+addr+" has version", info.ClusterVersion))
 }
 
 // prepareBootstrap chooses the ID of a new cluster. To prevent a split brain, it first listens on
