@@ -230,12 +230,6 @@ func (c *cluster) register(m *member) {
 	}
 }
 
-// IsLeader reports whether Leading returns true.
-func (s *Store) IsLeader() bool {
-	_, ok := s.Leading()
-	return ok
-}
-
 // leader returns the current leader, or nil.
 func (c *cluster) leader() *member {
 	for _, m := range c.members {

@@ -5,11 +5,9 @@ import (
 	"context"
 	"fmt"
 	"net/http"
-	"slices"
 
 	ckhttp "github.com/skshohagmiah/clusterkit/http"
 	"github.com/skshohagmiah/clusterkit/http/httpjson"
-	"github.com/skshohagmiah/clusterkit/internal/topology"
 	public "github.com/skshohagmiah/clusterkit/topology"
 )
 
@@ -62,7 +60,7 @@ func (a absentTables) status(_ context.Context, status *httpjson.TableStatus) []
 func (a absentTables) explain() string {
 	t := a.node.Topology()
 	for _, n := range t.Nodes {
-		if slices.Contains(n.Stores, topology.TableStore) && t.Active(n.ID) && n.ID != a.node.ID() {
+		if n.HasTables && t.Active(n.ID) && n.ID != a.node.ID() {
 			return fmt.Sprintf("%s has no tables: ask a node that has them, such as %s at %s", a.node.ID(), n.ID, n.IP)
 		}
 	}
