@@ -323,9 +323,19 @@ func withTables(h *Handler, report func() tableapi.TableReport) *Handler {
 	}
 	h.Extend(Extension{
 		Endpoints: []Endpoint{Get("/tables/{table}/keys", PermData, serveKeys, AnyQuery...)},
-		Status: func(_ context.Context, status *httpjson.TableStatus) []public.Problem {
-			status.Tables = report()
-			return nil
+		Status: func(_ context.Context, status *httpjson.TableStatus) (warnings []public.Problem) {
+			tables := report()
+			status.Tables = tables
+			for _, n := range tables.Nodes {
+				if n.Stalled {
+					warnings = append(warnings, public.Problem{
+						Kind: public.ProblemSlow, Severity: public.SeverityWarning, Subject: public.Subject{Node: n.ID},
+						Message: "writes on " + n.ID + " wait for the storage to flush or compact its files",
+						Advice:  "reduce the writes, or give it a faster disk",
+					})
+				}
+			}
+			return warnings
 		},
 	})
 	return h
