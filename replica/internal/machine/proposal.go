@@ -76,7 +76,7 @@ func (m *Manager) Admit(request *protocol.Request, respond func(protocol.Respons
 	if err := guard.Call(func() error { return r.machine.Check(write.Log.Data) }); err != nil {
 		return nil, refusal(protocol.StatusUndecodable, "node %s cannot decode the command: %v", m.host.ID(), err)
 	}
-	if response := r.leader.admit(t); response.Status != protocol.StatusOK {
+	if response := r.leader.admit(t, write.Calls[0].ID); response.Status != protocol.StatusOK {
 		if t.Version < request.TopologyVersion { // The caller may know of a promotion or a repair.
 			response.Status = protocol.StatusRedirect
 		}
@@ -92,7 +92,7 @@ func refusal(status protocol.Status, format string, args ...any) protocol.Respon
 }
 
 // admit counts a new command, or returns why the replica cannot take one now.
-func (l *leader) admit(t *topology.Topology) protocol.Response {
+func (l *leader) admit(t *topology.Topology, call protocol.CallID) protocol.Response {
 	r := l.replica
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -111,7 +111,7 @@ func (l *leader) admit(t *topology.Topology) protocol.Response {
 			reason := explainLaggard(l.role.tracker)
 			return refusal(protocol.StatusOverloaded, "the log of the %v is full: %s", r, reason)
 		}
-		if slow := l.role.tracker.Admit(); slow != "" {
+		if slow := l.role.tracker.Admit(call); slow != "" {
 			return l.shedLocked("waits for node " + slow + ", which is slower")
 		}
 	}

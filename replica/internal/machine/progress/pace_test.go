@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/skshohagmiah/clusterkit/internal/topology"
+	"github.com/skshohagmiah/clusterkit/replica/internal/protocol"
 )
 
 func TestCharge(t *testing.T) {
@@ -94,7 +95,7 @@ func TestAdmit_WaitsForASlowerReplicaOnlyIfItHasToCatchUp(t *testing.T) {
 			})
 			s.update()
 		}
-		if got := s.Admit(); got != tc.want {
+		if got := s.Admit(protocol.CallID{}); got != tc.want {
 			t.Errorf("%s: a command waits for %q, want %q", tc.name, got, tc.want)
 		}
 	}

@@ -21,6 +21,7 @@ import (
 	"time"
 
 	"github.com/skshohagmiah/clusterkit/internal/topology"
+	"github.com/skshohagmiah/clusterkit/replica/internal/protocol"
 )
 
 const (
@@ -31,6 +32,9 @@ const (
 	sampleInterval = 500 * time.Millisecond
 	// The primary admits three commands for each four that a slow follower applies, so that it catches up.
 	creditPerApplied, creditPerAdmitted = 3, 4
+	// A call may overtake the one that has waited longest if the credit is enough for both. A caller that has given up
+	// therefore does not stop the others.
+	creditToOvertake = 2 * creditPerAdmitted
 	// maxOwed is how long a slower follower can keep costing without another command.
 	maxOwed = 30 * time.Second
 )
@@ -79,6 +83,9 @@ type Tracker struct {
 	// floor includes the trims in flight.
 	floor     uint64
 	followers map[string]*follower
+	// waiting has the calls that Admit has refused, and now is the time of the last Update.
+	waiting line
+	now     time.Duration
 
 	// recent and latest are samples of own.Applied, the latter from the time sampledAt.
 	recent, latest uint64
@@ -114,7 +121,8 @@ func (t *Tracker) Update(
 	} else if now-t.sampledAt >= sampleInterval {
 		t.recent, t.latest, t.sampledAt = t.latest, own.Applied, now
 	}
-	t.partition = p
+	t.partition, t.now = p, now
+	t.waiting.expire(now)
 	commands := own.Commands - min(own.Commands, cmp.Or(t.own.Commands, own.Commands))
 	t.own = own
 	var ownExtras []time.Duration
@@ -171,7 +179,7 @@ func (t *Tracker) observe(now time.Duration, r *topology.Replica, report Report)
 	case !wasSlow:
 		f.credit = earned
 	case earned > 0:
-		f.credit = min(f.credit, creditPerAdmitted) + earned // An idle period must not save up for a burst.
+		f.credit = min(f.credit, creditToOvertake) + earned // An idle period must not save up for a burst.
 	}
 }
 
@@ -276,12 +284,19 @@ func (t *Tracker) NextTrim(floor, expendable uint64) (through uint64, ok bool) {
 }
 
 // Admit counts a new command. It returns "", or the node of a slow follower for which the command has to wait.
-func (t *Tracker) Admit() (slowNode string) {
+// The caller then repeats the call, and the tracker keeps the next turn for the call that has waited longest.
+func (t *Tracker) Admit(call protocol.CallID) (slowNode string) {
+	needed := uint64(creditToOvertake)
+	if t.waiting.isNext(call) {
+		needed = creditPerAdmitted
+	}
 	for _, r := range t.partition.Replicas {
-		if f := t.followers[r.Node]; f != nil && f.isSlow && f.credit < creditPerAdmitted {
+		if f := t.followers[r.Node]; f != nil && f.isSlow && f.credit < needed {
+			t.waiting.wait(t.now, call)
 			return r.Node
 		}
 	}
+	t.waiting.remove(call)
 	for _, f := range t.followers {
 		if f.isSlow {
 			f.credit -= creditPerAdmitted

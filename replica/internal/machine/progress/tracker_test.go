@@ -8,6 +8,7 @@ import (
 	"pgregory.net/rapid"
 
 	"github.com/skshohagmiah/clusterkit/internal/topology"
+	"github.com/skshohagmiah/clusterkit/replica/internal/protocol"
 )
 
 const (
@@ -181,7 +182,7 @@ func TestAdmit_FollowsASlowFollowerAfterAWhile(t *testing.T) {
 		s.update()
 		s.now += time.Second
 		for range 100 {
-			if s.Admit() == "" {
+			if s.Admit(protocol.CallID{}) == "" {
 				admitted++
 			}
 		}
@@ -205,7 +206,7 @@ func TestAdmit_DoesNotWaitForAFollowerThatAppliesNothing(t *testing.T) {
 	s.reports = map[string]Report{"a": applying(0, 0), "b": applying(0, 0), "c": stuck}
 	for ; s.now < 3*slowTimeout; s.now += time.Second {
 		s.update()
-		if node := s.Admit(); node != "" {
+		if node := s.Admit(protocol.CallID{}); node != "" {
 			t.Fatalf("a command waits for %s after %v", node, s.now)
 		}
 	}
