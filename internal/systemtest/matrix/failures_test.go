@@ -81,6 +81,7 @@ func killed(choose victims) func(*world) {
 func hung(choose victims) func(*world) {
 	return func(w *world) {
 		nodes := choose(w)
+		w.beginResponses()
 		checkBystanders := w.watchBystanders(nodes)
 		w.hang(nodes...)
 		w.expectFailover(nodes...)

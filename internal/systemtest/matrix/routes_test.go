@@ -105,6 +105,15 @@ func (a routesApp) call(_ context.Context, key string) error {
 	return nil
 }
 
+// beginResponses returns while each node has half a response from each partition. The burst before an action cannot
+// do that: its handlers are still at work, and a request without a status fails in another way.
+func (w *world) beginResponses() {
+	if w.feature.hasLongRequests {
+		w.load.probe()
+		time.Sleep(2 * handlerWork)
+	}
+}
+
 // expectNoLoss checks that the cluster has not reported a loss of data that the program never had.
 func expectNoLoss(w *world) {
 	for _, p := range w.topology().Partitions {
