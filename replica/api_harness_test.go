@@ -155,6 +155,7 @@ func runAPI(t *testing.T, config apiConfig, test func(l *apiLab)) {
 		_ = Configure(node, config.options) // Start returns the error too.
 		if config.reconcileBlobs != nil {
 			a.blobs.Reconcile(config.reconcileBlobs)
+			a.blobs.service.SetReconcileQueueLimit(reconcileQueueLimit)
 		}
 		if config.declare != nil {
 			config.declare(node)

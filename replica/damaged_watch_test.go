@@ -10,7 +10,6 @@ import (
 	"time"
 
 	"github.com/skshohagmiah/clusterkit/internal/util/wakeup"
-	"github.com/skshohagmiah/clusterkit/replica/internal/reconcile"
 )
 
 func TestLostKey_EndsWatchesAndDoesNotStopReconcile(t *testing.T) {
@@ -57,7 +56,7 @@ func TestLostKey_EndsWatchesAndDoesNotStopReconcile(t *testing.T) {
 // fillReconcileQueue makes a reconciler with a blocked function stop reading the log.
 func (l rotLab) fillReconcileQueue(node int) {
 	blobs := l.on(node).blobs
-	for batch := 0; blobs.service.Backlogs()["blobs"].Queued < reconcile.MaxQueuedKeys; batch++ {
+	for batch := 0; blobs.service.Backlogs()["blobs"].Queued < reconcileQueueLimit; batch++ {
 		values := make(map[string][]byte)
 		for i := range 1000 {
 			values[fmt.Sprint("{rot}queued", batch, "-", i)] = nil
@@ -68,7 +67,6 @@ func (l rotLab) fillReconcileQueue(node int) {
 }
 
 func TestReconcile_HandlesChangesWhileARescanWaitsForARepair(t *testing.T) {
-	skipUnderRace(t)
 	const missedKey, newKey = "{rot}missed", "{rot}new"
 	var missedCalls, newCalls atomic.Int64
 	var gate atomic.Pointer[chan struct{}]

@@ -270,10 +270,10 @@ func (b *logBuffer) Write(line []byte) (int, error) {
 	return len(line), nil
 }
 
-// skipUnderRace is for a test of very many keys or of a long time, which the race detector would slow down to minutes.
-func skipUnderRace(t *testing.T) {
-	t.Helper()
+// inputSize chooses the input of a test that the race detector would slow down to minutes.
+func inputSize[T any](usual, underRace T) T {
 	if bubble.RaceEnabled {
-		t.Skip("the test is too slow with the race detector; CI runs it without")
+		return underRace
 	}
+	return usual
 }

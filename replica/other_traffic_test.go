@@ -30,6 +30,7 @@ func runJobs(t *testing.T, nodes int, f reconcileFunc, test func(l jobsLab)) {
 		tables := jobTables{jobs: New[int](node, "jobs", Options{}), data: New[[]byte](node, "data", Options{})}
 		if f != nil {
 			tables.jobs.Reconcile(f)
+			tables.jobs.service.SetReconcileQueueLimit(reconcileQueueLimit)
 		}
 		return tables
 	}
@@ -96,8 +97,7 @@ func TestWatchPrefix_OutlastsTrafficInAnotherTable(t *testing.T) {
 }
 
 func TestReconcile_RepeatsNoCallAfterTrafficInAnotherTable(t *testing.T) {
-	skipUnderRace(t)
-	const early, late = reconcile.MaxQueuedKeys + 100, 8000
+	early, late := reconcileQueueLimit+100, 8000
 	var calls atomic.Int64
 	var unblocked atomic.Bool
 	count := func(ctx context.Context, key string, _ int) (time.Duration, error) {
@@ -117,9 +117,9 @@ func TestReconcile_RepeatsNoCallAfterTrafficInAnotherTable(t *testing.T) {
 		}
 		l.flood()
 		unblocked.Store(true)
-		pollUntil(l.T, "every key had its call", func() bool { return calls.Load() >= 100+early+late })
+		pollUntil(l.T, "every key had its call", func() bool { return calls.Load() >= int64(100+early+late) })
 		l.awaitNoBacklog()
-		if repeated := calls.Load() - (100 + early + late); repeated != 0 {
+		if repeated := calls.Load() - int64(100+early+late); repeated != 0 {
 			l.T.Errorf("%d calls were repeated", repeated)
 		}
 	})

@@ -11,14 +11,13 @@ import (
 )
 
 func TestWatermarks_LargePartitionLeavesASmallNodeBeforeItIsFull(t *testing.T) {
-	skipUnderRace(t)
 	t.Parallel()
 	const small = "node-4"
 	setup := func(node *clusterkit.ClusterKit) *Table[[]byte] {
 		table := New[[]byte](node, "blobs", Options{})
 		options := NodeOptions{MemoryBytes: 64 << 20}
 		if node.GetMyNodeID() == small {
-			options.MemoryBytes = 32 << 20
+			options.MemoryBytes = inputSize[int64](32<<20, 24<<20)
 		}
 		_ = Configure(node, options) // Start returns the error too.
 		return table

@@ -23,9 +23,15 @@ const rebuildKeys = 30
 type rebuildLab struct{ *lab[*Table[string]] }
 
 func runRebuild(t *testing.T, nodes, replicas int, test func(l rebuildLab)) {
+	runRebuildWith(t, nodes, replicas, declareSmallNotes, test)
+}
+
+func runRebuildWith(
+	t *testing.T, nodes, replicas int, declare func(*clusterkit.ClusterKit) *Table[string], test func(l rebuildLab),
+) {
 	t.Parallel()
 	adjust := func(o *clusterkit.Options) { o.Config.ReplicationFactor = replicas }
-	runLabWith(t, nodes, false, adjust, declareSmallNotes, func(running *lab[*Table[string]]) {
+	runLabWith(t, nodes, false, adjust, declare, func(running *lab[*Table[string]]) {
 		l := rebuildLab{running}
 		l.Await(3*time.Minute, "every node is a primary", func() bool {
 			primaries := make(map[string]bool)
@@ -289,15 +295,22 @@ func TestStart_RebuildsAfterTheOperatorAcceptsTheLoss(t *testing.T) {
 }
 
 func TestRebuild_DeletesTheOldStoreAfterTheRetention(t *testing.T) {
-	skipUnderRace(t)
-	runRebuild(t, 3, 3, func(l rebuildLab) {
+	retention := inputSize(server.SetAsideRetention, 30*time.Second)
+	declare := func(node *clusterkit.ClusterKit) *Table[string] {
+		notes := declareSmallNotes(node)
+		if retention != server.SetAsideRetention {
+			notes.service.AdjustServer(func(config *server.Config) { config.SetAsideRetention = retention })
+		}
+		return notes
+	}
+	runRebuildWith(t, 3, 3, declare, func(l rebuildLab) {
 		must(l.T, l.Running()[3].Kit.PrepareRestart(l.T.Context(), time.Minute))
 		l.Stop(3)
 		l.breakStore(3, "no segment")
 		l.Start(3)
 		started := time.Now()
-		l.Await(2*server.SetAsideRetention, "the old store is deleted", func() bool { return !l.hasSetAsideStore(3) })
-		if kept := time.Since(started); kept < server.SetAsideRetention-5*time.Second {
+		l.Await(2*retention, "the old store is deleted", func() bool { return !l.hasSetAsideStore(3) })
+		if kept := time.Since(started); kept < retention-5*time.Second {
 			l.T.Errorf("the old store was deleted after %v", kept)
 		}
 		l.awaitKeys(3)

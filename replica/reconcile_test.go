@@ -22,9 +22,13 @@ func reconciledBy(f reconcileFunc) func(*clusterkit.ClusterKit) *Table[int] {
 	return func(node *clusterkit.ClusterKit) *Table[int] {
 		table := New[int](node, "jobs", Options{})
 		table.Reconcile(f)
+		table.service.SetReconcileQueueLimit(reconcileQueueLimit)
 		return table
 	}
 }
+
+// reconcileQueueLimit is the number of keys that fill the queue of a reconciler in these tests.
+var reconcileQueueLimit = inputSize(reconcile.MaxQueuedKeys, 1024)
 
 // pollUntil fails the test unless the condition holds within a minute.
 func pollUntil(t *testing.T, what string, condition func() bool) {
@@ -230,8 +234,7 @@ func TestReconcile_BlockedCallsDoNotStopOtherTables(t *testing.T) {
 }
 
 func TestReconcile_ScansMoreKeysThanTheQueueHolds(t *testing.T) {
-	skipUnderRace(t)
-	const keys = reconcile.MaxQueuedKeys + 10_000
+	keys := reconcileQueueLimit + inputSize(10_000, 4000)
 	var calls atomic.Int64
 	var unblocked atomic.Bool
 	declare := reconciledBy(func(ctx context.Context, _ string, _ int) (time.Duration, error) {
@@ -253,6 +256,6 @@ func TestReconcile_ScansMoreKeysThanTheQueueHolds(t *testing.T) {
 		l.Stop(1)
 		unblocked.Store(true)
 		l.Start(1)
-		pollUntil(l.T, "every key had its call", func() bool { return calls.Load() == keys })
+		pollUntil(l.T, "every key had its call", func() bool { return calls.Load() == int64(keys) })
 	})
 }

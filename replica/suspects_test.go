@@ -270,7 +270,6 @@ func TestReconcile_ParksKeyOnVolatileNodes(t *testing.T) {
 }
 
 func TestReconcile_ParksKeyThatWritesItselfBeforeItCrashes(t *testing.T) {
-	skipUnderRace(t)
 	c := startCrashCluster(t, 1, false)
 	c.run("bad", "write-and-exit")
 	c.waitParked("bad")
@@ -294,7 +293,6 @@ func TestReconcile_ParksKeyThatWritesItselfBeforeItCrashes(t *testing.T) {
 }
 
 func TestReconcile_DoesNotParkKeyAfterUnrelatedKills(t *testing.T) {
-	skipUnderRace(t)
 	c := startCrashCluster(t, 1, false)
 	c.run("innocent", "busy")
 	for range 2*reconcile.MaxIsolatedAttempts + 2 {

@@ -38,7 +38,7 @@ func (r *reconciler) waitForRoom(ctx context.Context, reason callReason) bool {
 	defer unsubscribe()
 	for ctx.Err() == nil {
 		r.mu.Lock()
-		hasRoom := r.queue.lenOf(reason) < MaxQueuedKeys
+		hasRoom := r.queue.lenOf(reason) < r.queueLimit
 		r.mu.Unlock()
 		if hasRoom {
 			return true
@@ -110,7 +110,7 @@ func (r *reconciler) setState(task *keyTask, state taskState) {
 		r.parked--
 	case taskQueued:
 		r.queue.remove(task)
-		if r.queue.lenOf(task.reason) == MaxQueuedKeys-1 {
+		if r.queue.lenOf(task.reason) == r.queueLimit-1 {
 			r.drained.Wake()
 		}
 	}

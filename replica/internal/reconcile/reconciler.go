@@ -40,6 +40,8 @@ type reconciler struct {
 	call            Func
 	logger          *slog.Logger
 	journal         *callJournal
+	// queueLimit is MaxQueuedKeys, except in tests.
+	queueLimit int
 	// ready signals that queue has a task, and drained that it has room.
 	ready   chan struct{}
 	drained wakeup.Set

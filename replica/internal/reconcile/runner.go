@@ -49,14 +49,16 @@ type Runner struct {
 }
 
 // NewRunner returns a runner for the functions, which are indexed by table. The node must serve the
-// protocol.SuspectTable of each.
-func NewRunner(host Host, options tablehost.Config, r *router.Router, functions map[string]Func) *Runner {
+// protocol.SuspectTable of each. queueLimit is MaxQueuedKeys, except in tests.
+func NewRunner(
+	host Host, options tablehost.Config, r *router.Router, functions map[string]Func, queueLimit int,
+) *Runner {
 	runner := &Runner{host: host, options: options, router: r}
 	for table, call := range functions {
 		runner.reconcilers = append(runner.reconcilers, &reconciler{
 			runner: runner, table: table, suspects: protocol.SuspectTable(table), call: call,
-			logger: options.Logger.With("table", table),
-			tasks:  make(map[string]*keyTask), ready: make(chan struct{}, 1),
+			logger: options.Logger.With("table", table), queueLimit: queueLimit,
+			tasks: make(map[string]*keyTask), ready: make(chan struct{}, 1),
 		})
 	}
 	return runner

@@ -1,6 +1,7 @@
 package server
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"io/fs"
@@ -171,16 +172,17 @@ func (s *Server) deleteSetAsideStores() {
 // awaitSetAsideDeletion waits until the damaged stores have been obsolete for SetAsideRetention. If the disk lacks
 // room, it waits only for proof that the other nodes can read the data. It returns false if the server stops first.
 func (s *Server) awaitSetAsideDeletion(dir string) bool {
+	retention := cmp.Or(s.config.SetAsideRetention, SetAsideRetention)
 	lastNeeded := time.Now()
 	logCompletion := sync.OnceFunc(func() {
-		s.logger.Info("the table store is rebuilt", "set_aside", dir, "deleted_in", SetAsideRetention.String())
+		s.logger.Info("the table store is rebuilt", "set_aside", dir, "deleted_in", retention.String())
 	})
 	for wakeup.Sleep(s.ctx, setAsideCheckInterval) {
 		need := s.currentSetAsideNeed()
 		lacksRoom := s.snapshotLackedRoom.Swap(false) || s.storage.Full()
 		if need == setAsideObsolete {
 			logCompletion()
-			if lacksRoom || time.Since(lastNeeded) >= SetAsideRetention {
+			if lacksRoom || time.Since(lastNeeded) >= retention {
 				return true
 			}
 			continue

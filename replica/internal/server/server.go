@@ -110,6 +110,8 @@ type Config struct {
 	IgnoreCPU bool
 	// WallClockOffset, if set, lets a test shift the wall clock of TTLs. It must not block.
 	WallClockOffset func() time.Duration
+	// SetAsideRetention, unless it is 0, lets a test replace the constant of that name.
+	SetAsideRetention time.Duration
 	// WrapLog, if set, lets a test inject faults into the log.
 	WrapLog func(Log) Log
 	// VerifyPrimary returns nil if the primary of a partition can read all of it from disk. A rebuild requires it.

@@ -85,6 +85,8 @@ type Service struct {
 	serverAdjustments []func(*server.Config)
 	// testBuild, unless it is 0, replaces the hash of the binary, because a test deploys within one process.
 	testBuild uint64
+	// reconcileQueueLimit is reconcile.MaxQueuedKeys, unless a test has lowered it.
+	reconcileQueueLimit int
 
 	// Open sets these fields. A method that may run earlier must check running before it uses them.
 	logger          *slog.Logger
@@ -105,6 +107,7 @@ type Service struct {
 func newService(node tablehost.Host) *Service {
 	s := &Service{node: node, nodeID: node.ID(), declared: make(map[string]*declaredTable)}
 	s.reconcileFuncs = make(map[string]reconcile.Func)
+	s.reconcileQueueLimit = reconcile.MaxQueuedKeys
 	s.exportSlots = make(chan struct{}, maxExportPages)
 	config := router.NodeConfig(node)
 	config.Transport = localTransport{Transport: config.Transport, service: s}
@@ -205,7 +208,7 @@ func (s *Service) open(nodeOptions tablehost.Config) error {
 	}
 	s.counters = stats.NewCounters(s.node)
 	s.backups = backup.NewManager(s.node, s.router, s.machines)
-	s.reconcilers = reconcile.NewRunner(s.node, nodeOptions, s.router, s.reconcileFuncs)
+	s.reconcilers = reconcile.NewRunner(s.node, nodeOptions, s.router, s.reconcileFuncs, s.reconcileQueueLimit)
 	s.router.Tracer().SetProvider(nodeOptions.TracerProvider)
 	s.undeclaredDB.Router().Tracer().SetProvider(nodeOptions.TracerProvider)
 	config := server.Config{
