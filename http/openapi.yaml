@@ -9,8 +9,8 @@ info:
     node: nodes join through gossip, and the leader admits them. Operations require the header Authorization: Bearer
     TOKEN, with either the cluster's token or the node's own, which is in the file operator-token in its DataDir.
     A cluster can also require the token for reads, except for /health, /ready, /join-info, /openapi.yaml and /ui.
-    A node whose program declares no tables responds to /tables and the paths below it, /verify, /backup and
-    /backup/discard with status 404 and the code no_tables. The message names a node to ask instead.
+    A node whose program declares no tables responds to /tables and the paths below it, /verify and /backup
+    with status 404 and the code no_tables. The message names a node to ask instead.
 security: [{}, {token: []}]
 paths:
   /:

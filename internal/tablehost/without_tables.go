@@ -35,7 +35,6 @@ func WithoutTables(h *ckhttp.Handler, node View) ckhttp.Extension {
 		refuse("POST", "/tables/{table}/repair", ckhttp.PermOperate),
 		refuse("POST", "/verify", ckhttp.PermOperate),
 		refuse("POST", "/backup", ckhttp.PermImport),
-		refuse("POST", "/backup/discard", ckhttp.PermOperate),
 		ckhttp.Post("/backup/export", ckhttp.PermExport, a.exportHeader),
 	}}
 }
@@ -65,7 +64,7 @@ func (a absentTables) explain() string {
 		}
 	}
 	return a.node.ID() + " has no tables, and knows no active node that has: " +
-		"start a program that declares them with replica.New"
+		"start a program that declares them with replica.New, or one that calls replica.Configure to drop old ones"
 }
 
 // exportHeader responds with the only chunk of a backup without tables.
@@ -76,7 +75,8 @@ func (a absentTables) exportHeader(w http.ResponseWriter, r *http.Request) error
 	if err := cmp.Or(ckhttp.DecodeJSON(w, r, &in, ckhttp.MaxJSON), a.handler.CheckBackupSource()); err != nil {
 		return err
 	}
-	if in.From != "" { // A node with tables has begun this backup.
+	// With a cursor, a node with tables has begun this backup.
+	if in.From != "" || a.node.Topology().TablesEnabled() {
 		return a.refuse(w, r)
 	}
 	header, err := a.handler.BackupHeader("")

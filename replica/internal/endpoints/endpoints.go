@@ -57,7 +57,6 @@ func Register(h *ckhttp.Handler, tables Tables) {
 			OnlyIf(writesTable("change the state of")),
 		ckhttp.Post("/verify", ckhttp.PermOperate, s.serveVerify),
 		ckhttp.Post("/backup", ckhttp.PermImport, s.importBackup),
-		ckhttp.Post("/backup/discard", ckhttp.PermOperate, h.CommandEndpoint(fsm.DiscardRestore{})),
 		ckhttp.Post("/backup/export", ckhttp.PermExport, s.exportBackup),
 	}})
 }

@@ -20,6 +20,7 @@ import (
 	"github.com/skshohagmiah/clusterkit/internal/auth/access"
 	"github.com/skshohagmiah/clusterkit/internal/status/failover"
 	"github.com/skshohagmiah/clusterkit/internal/status/health"
+	"github.com/skshohagmiah/clusterkit/internal/tablehost"
 	"github.com/skshohagmiah/clusterkit/internal/topology"
 	"github.com/skshohagmiah/clusterkit/raftstore/fsm"
 	"github.com/skshohagmiah/clusterkit/replica/tableapi"
@@ -338,4 +339,21 @@ func FuzzOperations(f *testing.F) {
 			}
 		}
 	})
+}
+
+// viewOfTables is what node "a" sees of a cluster whose tables are on node "b".
+type viewOfTables struct{ tablehost.View }
+
+func (viewOfTables) ID() string { return "a" }
+
+func (viewOfTables) Topology() *topology.Topology {
+	return &topology.Topology{Nodes: []*topology.Node{{ID: "b", State: topology.NodeActive, HasTables: true}}}
+}
+
+// Without a quorum, no leader refuses a node that has neither tables nor ForwardOnly.
+func TestWithoutTables_RefusesABackupThatWouldOmitThem(t *testing.T) {
+	t.Parallel()
+	h := ckhttp.New(ckhttp.Config{Names: []string{"example.com"}, Node: fakeNode{}, Access: anyone})
+	h.Extend(tablehost.WithoutTables(h, viewOfTables{}))
+	wantError(t, "export", do(h, http.MethodPost, "/backup/export", "{}"), http.StatusNotFound, "no_tables")
 }

@@ -25,7 +25,7 @@ func (s server) status(ctx context.Context, status *httpjson.TableStatus) []publ
 	return append(slowStorage(t, report), missingReports(t, report)...)
 }
 
-// slowStorage reports the nodes that refuse or delay writes, unless suspendedNodes already does.
+// slowStorage reports the nodes that refuse or delay writes, unless package health already does.
 func slowStorage(t *topology.Topology, report tableapi.TableReport) (problems []public.Problem) {
 	for _, n := range report.Nodes {
 		switch record := t.Node(n.ID); {

@@ -3,6 +3,7 @@ package endpoints_test
 import (
 	"errors"
 	"net/http"
+	"net/http/httptest"
 	"regexp"
 	"slices"
 	"strings"
@@ -38,7 +39,7 @@ func TestWithoutTables_ReservesEveryEndpointAndNamesAnotherNode(t *testing.T) {
 		}
 		advice := "node-0 has no tables: ask a node that has them, such as node-1 at " +
 			web.Snapshot().Node("node-1").IP
-		needsTables := regexp.MustCompile(` /(tables.*|verify|backup|backup/discard)$`)
+		needsTables := regexp.MustCompile(` /(tables.*|verify|backup)$`)
 		for _, request := range requests {
 			if !needsTables.MatchString(request) && !strings.Contains(request, "/backup/") {
 				continue
@@ -83,6 +84,33 @@ func TestWithoutTables_LeaderCommitsTheOperationsOfOthers(t *testing.T) {
 		err = replica.AdminOf(web).DropTable(t.Context(), "carts")
 		if !errors.Is(err, replica.ErrInvalid) || errors.Is(err, clusterkit.ErrNotFound) {
 			t.Errorf("a drop through the web pod returned %v, want only ErrInvalid", err)
+		}
+	})
+}
+
+// The catalog is in Raft, so it keeps the table of a canary that was rolled back.
+func TestWithoutTables_AdviceRemovesALeftoverTable(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		plain := func(*clusterkit.ClusterKit) any { return nil }
+		build := plain
+		c := clustertest.NewCluster(t, 3, func(node *clusterkit.ClusterKit) any { return build(node) }, withRoles)
+		deployCanary := func(next func(*clusterkit.ClusterKit) any) {
+			build = next
+			if err := errors.Join(c.Stop(2), c.Start(2)); err != nil {
+				t.Fatal(err)
+			}
+		}
+		drop := func() *httptest.ResponseRecorder {
+			return send(c.Node(2).Handler(), "admin", "POST /tables/carts/drop", "{}")
+		}
+		deployCanary(func(node *clusterkit.ClusterKit) any { return declareCarts(node) })
+		deployCanary(plain)
+		if w := drop(); !strings.Contains(w.Body.String(), "replica.Configure") {
+			t.Errorf("got %d %s, want the advice to call replica.Configure", w.Code, w.Body)
+		}
+		deployCanary(func(node *clusterkit.ClusterKit) any { return replica.Configure(node, replica.NodeOptions{}) })
+		if w := drop(); w.Code != http.StatusOK {
+			t.Errorf("got %d %s after following the advice", w.Code, w.Body)
 		}
 	})
 }
