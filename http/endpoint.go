@@ -17,6 +17,9 @@ import (
 // readRoutes, operationRoutes or an [Extension], and describe it in openapi.yaml:
 //
 //	Post("/rebalance/resume", PermOperate, h.CommandEndpoint(fsm.ResumeMoves{}))
+//
+// The tests of replica/internal/endpoints check the permission and the description of every endpoint, because only
+// a node with tables has them all.
 type Endpoint struct {
 	// Method and Path form a pattern of [http.ServeMux]. GET includes HEAD.
 	Method, Path string

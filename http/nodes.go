@@ -8,6 +8,7 @@ import (
 	"github.com/skshohagmiah/clusterkit/http/httpjson"
 	"github.com/skshohagmiah/clusterkit/internal/status/health"
 	"github.com/skshohagmiah/clusterkit/internal/topology"
+	"github.com/skshohagmiah/clusterkit/raftstore/fsm"
 )
 
 // millisPerSecond converts the topology's timestamps, which are Unix milliseconds, to seconds.
@@ -234,4 +235,41 @@ func (h *Handler) servePlan(w http.ResponseWriter, r *http.Request) error {
 		"moves": moves, "copies": preview.Copies, "role_moves": preview.RoleMoves,
 		"before": preview.Before, "after": preview.After, "violations": orEmpty(preview.Violations),
 	})
+}
+
+func newNodeRecord(n *topology.Node) httpjson.NodeRecord {
+	return httpjson.NodeRecord{
+		NodeDocument: httpjson.NewNodeDocument(n), UUID: n.UUID,
+		RaftAddr: n.RaftAddr, GossipAddr: n.GossipAddr, DownReason: string(n.Reason),
+		ForwardOnly: n.ForwardOnly, NonVoter: n.NonVoter,
+		Release: n.Release, MinClusterVersion: n.MinClusterVersion, MaxClusterVersion: n.MaxClusterVersion,
+	}
+}
+
+func describeMember(n *topology.Node, counts httpjson.ReplicaCounts, c fsm.RaftStatus) httpjson.Node {
+	node := httpjson.Node{NodeRecord: newNodeRecord(n), ReplicaCounts: counts, Suffrage: suffrage(c, n.UUID)}
+	if n.State != topology.NodeUnknown {
+		node.Leader, node.Marks = n.UUID == c.LeaderUUID, nodeMarks(n, counts)
+	}
+	return node
+}
+
+// nodeMarks returns the values of httpjson.Node.Marks for a node.
+func nodeMarks(n *topology.Node, load httpjson.ReplicaCounts) (marks []string) {
+	drains, isEmpty := n.Intent == topology.IntentDrain, load == httpjson.ReplicaCounts{}
+	for _, m := range []struct {
+		applies bool
+		text    string
+	}{
+		{n.ForwardOnly, "forwards only"}, {n.NonVoter, "declines to vote"},
+		{n.Intent == topology.IntentCordon, "cordoned"}, {n.Intent == topology.IntentLeave, "leaves"},
+		{drains && !isEmpty, "draining"}, {drains && isEmpty, "drained"},
+		{n.RestartTTL > 0, "may restart"},
+		{n.Suspension.InForce(), "suspended"}, {n.Suspension.InForce(), string(n.Suspension.Reason)},
+	} {
+		if m.applies {
+			marks = append(marks, m.text)
+		}
+	}
+	return marks
 }

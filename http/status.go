@@ -162,43 +162,6 @@ func nodeIDs(t *topology.Topology, uuids []string) []string {
 	return out
 }
 
-func newNodeRecord(n *topology.Node) httpjson.NodeRecord {
-	return httpjson.NodeRecord{
-		NodeDocument: httpjson.NewNodeDocument(n), UUID: n.UUID,
-		RaftAddr: n.RaftAddr, GossipAddr: n.GossipAddr, DownReason: string(n.Reason),
-		ForwardOnly: n.ForwardOnly, NonVoter: n.NonVoter,
-		Release: n.Release, MinClusterVersion: n.MinClusterVersion, MaxClusterVersion: n.MaxClusterVersion,
-	}
-}
-
-func describeMember(n *topology.Node, counts httpjson.ReplicaCounts, c fsm.RaftStatus) httpjson.Node {
-	node := httpjson.Node{NodeRecord: newNodeRecord(n), ReplicaCounts: counts, Suffrage: suffrage(c, n.UUID)}
-	if n.State != topology.NodeUnknown {
-		node.Leader, node.Marks = n.UUID == c.LeaderUUID, nodeMarks(n, counts)
-	}
-	return node
-}
-
-// nodeMarks returns the values of httpjson.Node.Marks for a node.
-func nodeMarks(n *topology.Node, load httpjson.ReplicaCounts) (marks []string) {
-	drains, isEmpty := n.Intent == topology.IntentDrain, load == httpjson.ReplicaCounts{}
-	for _, m := range []struct {
-		applies bool
-		text    string
-	}{
-		{n.ForwardOnly, "forwards only"}, {n.NonVoter, "declines to vote"},
-		{n.Intent == topology.IntentCordon, "cordoned"}, {n.Intent == topology.IntentLeave, "leaves"},
-		{drains && !isEmpty, "draining"}, {drains && isEmpty, "drained"},
-		{n.RestartTTL > 0, "may restart"},
-		{n.Suspension.InForce(), "suspended"}, {n.Suspension.InForce(), string(n.Suspension.Reason)},
-	} {
-		if m.applies {
-			marks = append(marks, m.text)
-		}
-	}
-	return marks
-}
-
 // serveNodes serves GET /nodes, ordered by ID. The count field is the total number of nodes,
 // regardless of the page.
 func (h *Handler) serveNodes(w http.ResponseWriter, r *http.Request) error {

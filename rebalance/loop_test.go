@@ -269,7 +269,8 @@ func TestLoop_LogsRecurringProblem(t *testing.T) {
 					fixture.members = slices.Clone(fixture.members)
 					fixture.members[1].State, fixture.members[1].Evidence = topology.MemberAlive, ""
 					if i%2 == 1 {
-						fixture.members[1].State, fixture.members[1].Evidence = topology.MemberDead, topology.EvidenceSilence
+						fixture.members[1].State = topology.MemberDead
+						fixture.members[1].Evidence = topology.EvidenceSilence
 					}
 				})
 				advanceClock(10 * time.Second)

@@ -29,6 +29,7 @@
 // [Projection] builds the public records once for each version that a node publishes. Fields can therefore be added
 // here without changing the API, and no program can depend on them. The alternative, a private field inside each public
 // record, would turn the rules of this package into public methods or scatter them over their callers.
+// A new field does change the Raft log; see "Adding a Raft command" in .github/CONTRIBUTING.md.
 //
 // Both packages use the same enumerations and errors; shared.go lists them. A file that needs both kinds of record
 // imports the other package as "public".

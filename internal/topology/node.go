@@ -76,7 +76,7 @@ type Node struct {
 	// Release is the ClusterKit release with which the node last registered, such as "0.1.0".
 	Release string `json:",omitempty"`
 	// MinClusterVersion and MaxClusterVersion are the lowest and highest values of Topology.ClusterVersion that this
-	// release supports. A value of 0 means 1.
+	// release supports. A value of 0 means version.FirstCluster.
 	MinClusterVersion int `json:",omitempty"`
 	MaxClusterVersion int `json:",omitempty"`
 	// State is the committed liveness state.

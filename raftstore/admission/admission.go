@@ -39,7 +39,7 @@ func Check(t *topology.Topology, caller Caller, cmd fsm.Command) error {
 		}
 	}
 	if !isProposable(cmd) {
-		return fsm.OutcomeInvalid.Errorf("only the leader plans %T", cmd)
+		return fsm.OutcomeInvalid.Errorf("%T is not on the list of commands that nodes and operators may propose", cmd)
 	}
 	if register, ok := cmd.(fsm.RegisterNode); ok {
 		if err := register.CheckTables(t); err != nil {

@@ -54,7 +54,7 @@ type wireCommand struct {
 func EncodeEntry(e Entry) ([]byte, error) { return EncodeEntryAt(version.FirstCluster, e) }
 
 // EncodeEntryAt encodes e for the Raft log of a cluster with the given version, which is 0 before the bootstrap.
-// It fails if the ID is invalid, a command is nil, or the JSON would exceed MaxEntryBytes.
+// It fails if the ID is invalid, a command is nil or of no known kind, or the JSON would exceed MaxEntryBytes.
 func EncodeEntryAt(clusterVersion int, e Entry) ([]byte, error) {
 	if !textcheck.IsPrintable(e.ID, maxEntryIDBytes) {
 		return nil, fmt.Errorf("fsm: encode entry: ID %.80q: use at most %d printable bytes",
@@ -65,7 +65,10 @@ func EncodeEntryAt(clusterVersion int, e Entry) ([]byte, error) {
 		if c == nil {
 			return nil, fmt.Errorf("fsm: encode entry: command %d is nil", i)
 		}
-		kind := kindsByType[reflect.TypeOf(c)]
+		kind, ok := kindsByType[reflect.TypeOf(c)]
+		if !ok {
+			return nil, fmt.Errorf("fsm: encode entry: %T has no kind: add it to commandsByKind", c)
+		}
 		body, err := json.Marshal(c)
 		if err != nil {
 			return nil, fmt.Errorf("fsm: encode %s: %w", kind, err)

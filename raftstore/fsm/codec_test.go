@@ -230,7 +230,7 @@ func TestCodec_MatchesTheGoldenFiles(t *testing.T) {
 }
 
 // A node refuses an unknown field, so a new one needs a new cluster version. The samples would not show a field
-// that JSON omits while it is empty.
+// that JSON omits while it is empty. When you add a version, put its number in the name of the golden file.
 func TestCodec_HasOnlyTheReleasedFields(t *testing.T) {
 	t.Parallel()
 	fields := appendFields(nil, "entry", reflect.TypeFor[wireEntry]())
@@ -434,5 +434,14 @@ func TestCommands_AreNamedAfterTheirTypes(t *testing.T) {
 		if name := reflect.TypeOf(command).Name(); !strings.EqualFold(name, strings.ReplaceAll(kind, "_", "")) {
 			t.Errorf("the log calls %s %q: use its name in snake case", name, kind)
 		}
+	}
+}
+
+// No node could decode such an entry, so it must not reach the log.
+func TestEncodeEntry_RefusesACommandWithoutAKind(t *testing.T) {
+	t.Parallel()
+	type unlisted struct{ ResumeMoves }
+	if _, err := EncodeEntry(Entry{Commands: []Command{unlisted{}}}); err == nil {
+		t.Error("a command that is not in commandsByKind was encoded")
 	}
 }

@@ -30,6 +30,7 @@ type Entry struct {
 }
 
 // Command is one change to the topology. Only this package implements it; see commandsByKind for the list.
+// "Adding a Raft command" in .github/CONTRIBUTING.md has the steps for a new one.
 //
 // The JSON encoding of each command is stored in the Raft log, so its field names must never change.
 type Command interface {

@@ -18,7 +18,8 @@ const (
 //
 // Suppose that the follower allows one command a second, and that four callers repeat their refused calls. Without an
 // order, each turn would go to the attempt that happens to arrive next. One call could then lose every turn until
-// its deadline, while later calls succeed.
+// its deadline, while later calls succeed. The order has a cost under lasting overload: more calls get their turn just
+// before their deadline, and may then end with an unknown outcome instead of a refusal.
 type line struct{ places []place }
 
 type place struct {

@@ -1,0 +1,54 @@
+package fsm
+
+import (
+	"reflect"
+	"slices"
+	"strings"
+	"testing"
+
+	"github.com/skshohagmiah/clusterkit/internal/topology"
+)
+
+// A registration replaces a node's whole record. The author of a new field must therefore decide whether the node may
+// set it, and whether it survives a restart.
+func TestNewNodeRecord_KeepsOnlyWhatANodeMayDeclare(t *testing.T) {
+	t.Parallel()
+	declared := strings.Fields(`ID UUID Incarnation Name IP RaftAddr GossipAddr Zone Weight ForwardOnly NonVoter
+		Services HasTables Tables Workloads Storage Hooks StoreGeneration ReportsPositions RideThrough
+		RoleChangeTimeout Release MinClusterVersion MaxClusterVersion`)
+	computedByRegister := []string{"MachineVersions", "Newcomer"}
+
+	var request topology.Node
+	requested := reflect.ValueOf(&request).Elem()
+	setNonZero(requested)
+	for field, stored := range reflect.ValueOf(*new(draft).newNodeRecord(request)).Fields() {
+		if slices.Contains(computedByRegister, field.Name) {
+			continue
+		}
+		isKept := reflect.DeepEqual(stored.Interface(), requested.FieldByName(field.Name).Interface())
+		if isKept != slices.Contains(declared, field.Name) {
+			t.Errorf("a node can set Node.%s: %t. If it should, list the field here. If not, reset it in "+
+				"newNodeRecord, and copy it in inheritOverrides if it must survive a restart", field.Name, isKept)
+		}
+	}
+}
+
+// setNonZero gives v, or each of its fields, a value other than its zero value.
+func setNonZero(v reflect.Value) {
+	switch v.Kind() {
+	case reflect.Struct:
+		for _, field := range v.Fields() {
+			setNonZero(field)
+		}
+	case reflect.Map:
+		v.Set(reflect.MakeMap(v.Type()))
+	case reflect.Slice:
+		v.Set(reflect.MakeSlice(v.Type(), 1, 1))
+	case reflect.Bool:
+		v.SetBool(true)
+	case reflect.String:
+		v.SetString("requested")
+	default:
+		v.Set(reflect.ValueOf(7).Convert(v.Type()))
+	}
+}
