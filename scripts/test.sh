@@ -34,14 +34,14 @@ concurrent_packages() {
 }
 
 # run_tests is go test with the settings that suit most of our tests. They write files but never lose power, so they
-# use shared memory if it has 4 GB free. They often wait, so more of them run concurrently than there are cores.
+# use shared memory if it has 4 GB free. Virtual time never waits, so more tests than cores would only cost memory.
 run_tests() (
 	if awk '$2 == "/dev/shm" && $4 !~ /noexec/' /proc/mounts 2>/dev/null | grep -q . &&
 		df -Pk /dev/shm | awk 'NR == 2 && $4 > 4000000' | grep -q .; then
 		export TMPDIR=/dev/shm
 	fi
 	# Fewer garbage collections make the simulators about a quarter faster.
-	GOGC=${GOGC:-400} go test -vet=off -p 4 -parallel 6 -timeout 20m "$@" | sed '/\[no test files\]$/d'
+	GOGC=${GOGC:-400} go test -vet=off -timeout 20m "$@" | sed '/\[no test files\]$/d'
 )
 
 run_race_tests() (
@@ -49,7 +49,7 @@ run_race_tests() (
 	export CGO_ENABLED=1 CGO_CFLAGS=-O0 GOGC=100
 	# Overwriting shadow memory is a fifth faster than remapping it in virtual machines, where page faults are slow.
 	export GORACE="clear_shadow_mmap_threshold=33554432 atexit_sleep_ms=0 ${GORACE:-}"
-	run_tests -race -p 3 -parallel 2 "$@"
+	run_tests -race -parallel 2 "$@"
 )
 
 # in_modules runs a command in each directory of a list, and fails if it has failed in any of them.
@@ -59,6 +59,16 @@ in_modules() {
 	for module in $modules; do
 		(cd "$module" && "$@") || status=1
 	done
+	return $status
+}
+
+# together runs two commands at once, so that one uses the cores that the other leaves idle. It fails if either does.
+together() {
+	local first status=0
+	$1 &
+	first=$!
+	$2 || status=1
+	wait "$first" || status=1
 	return $status
 }
 
@@ -98,8 +108,9 @@ step_lint() { ## golangci-lint; the first run builds it, which takes several min
 }
 
 step_system() { ## whole clusters, each event of the matrix once, the manual, and the other modules
-	run_tests -short $system_dirs
-	in_modules "$other_modules" run_tests -short ./...
+	library() { run_tests -short $system_dirs; }
+	modules() { in_modules "$other_modules" run_tests -p 1 -short ./...; } # They often wait for real processes.
+	together modules library
 }
 
 step_models() { ## the model checkers of leases and of the replicated log, at full depth
@@ -107,8 +118,9 @@ step_models() { ## the model checkers of leases and of the replicated log, at fu
 }
 
 step_race() { ## the race detector on the concurrent components, and on each feature in a crash, a rollout and a split
-	run_race_tests -short $(concurrent_packages | except $system_dirs $computing_dirs)
-	run_race_tests -run '^TestMatrix$/./^(kill-leader|rolling-restart|split)$/3-nodes' $matrix
+	components() { run_race_tests -short $(concurrent_packages | except $system_dirs $computing_dirs); }
+	features() { run_race_tests -run '^TestMatrix$/./^(kill-leader|rolling-restart|split)$/3-nodes' $matrix; }
+	together features components # With the race detector, a process in virtual time uses only one core.
 }
 
 step_crashes() { ## four faults on real processes; skipped where network namespaces are not allowed
