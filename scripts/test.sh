@@ -3,19 +3,21 @@
 #
 #   scripts/test.sh quick          # what make test runs
 #   scripts/test.sh system matrix  # two steps
+#   scripts/test.sh redis+alerts   # two steps at once
 #   scripts/test.sh help           # lists the tiers and steps
 set -euo pipefail
 cd "$(dirname "$0")/.."
 
 quick="vet components features"
-ci="lint system models race crashes redis alerts"
+ci="lint system race crashes+models redis+alerts" # crashes and redis mostly wait
 long="full matrix matrix-short-lease sequences mutations histories engine-histories race-system race-tables race-rest
 	portable peers gin sqlite cross install release-check faults upgrade soak monitoring attack page"
 
 # The directory of a test decides its tier. Most tests in these directories run whole clusters or compile programs,
 # like those of the other modules. All other directories of the library are in the quick tier.
 table_dirs="./replica ./replica/lock ./replica/statemachine"
-system_dirs="$table_dirs ./replica/internal/sim ./internal/systemtest/... ./internal/repotest ./internal/lab/... ./cmd/..."
+system_dirs="$table_dirs ./replica/internal/sim ./internal/systemtest/... ./clustertest ./internal/repotest
+	./internal/lab/... ./cmd/..."
 other_modules="adapters examples bench"
 matrix=./internal/systemtest/matrix
 
@@ -23,6 +25,7 @@ matrix=./internal/systemtest/matrix
 computing_dirs="./rebalance ./replica/internal/storage/..."
 
 export CGO_ENABLED=0
+cores=$(getconf _NPROCESSORS_ONLN)
 
 # except prints the packages on its input that match none of the patterns in its arguments.
 except() { grep -vxF "$(go list "$@")"; }
@@ -34,14 +37,15 @@ concurrent_packages() {
 }
 
 # run_tests is go test with the settings that suit most of our tests. They write files but never lose power, so they
-# use shared memory if it has 4 GB free. Virtual time never waits, so more tests than cores would only cost memory.
+# use shared memory if it has 4 GB free. Virtual time never waits, so many more tests than cores would only cost
+# memory. One extra package fills the gaps of those that use real time.
 run_tests() (
 	if awk '$2 == "/dev/shm" && $4 !~ /noexec/' /proc/mounts 2>/dev/null | grep -q . &&
 		df -Pk /dev/shm | awk 'NR == 2 && $4 > 4000000' | grep -q .; then
 		export TMPDIR=/dev/shm
 	fi
 	# Fewer garbage collections make the simulators about a quarter faster.
-	GOGC=${GOGC:-400} go test -vet=off -timeout 20m "$@" | sed '/\[no test files\]$/d'
+	GOGC=${GOGC:-400} go test -vet=off -p $((cores + 1)) -timeout 20m "$@" | sed '/\[no test files\]$/d'
 )
 
 run_race_tests() (
@@ -64,11 +68,13 @@ in_modules() {
 
 # together runs two commands at once, so that one uses the cores that the other leaves idle. It fails if either does.
 together() {
-	local first status=0
-	$1 &
+	local first second status=0
+	"$1" &
 	first=$!
-	$2 || status=1
+	"$2" & # As a condition in the foreground, it would ignore "set -e".
+	second=$!
 	wait "$first" || status=1
+	wait "$second" || status=1
 	return $status
 }
 
@@ -108,7 +114,7 @@ step_lint() { ## golangci-lint; the first run builds it, which takes several min
 }
 
 step_system() { ## whole clusters, each event of the matrix once, the manual, and the other modules
-	library() { run_tests -short $system_dirs; }
+	library() { run_tests -p "$cores" -short $system_dirs; }
 	modules() { in_modules "$other_modules" run_tests -p 1 -short ./...; } # They often wait for real processes.
 	together modules library
 }
@@ -173,7 +179,7 @@ step_engine-histories() { ## random faults in the simulators of tables (SEEDS=10
 }
 
 step_race-system() { ## the race detector on the system tests
-	run_race_tests -short ./internal/systemtest/...
+	run_race_tests -short ./internal/systemtest/... ./clustertest
 }
 
 step_race-tables() { ## the race detector on tables, locks and state machines
@@ -271,7 +277,7 @@ for name in "${@:-help}"; do
 		;;
 	quick | ci | long) steps+=" ${!name}" ;;
 	*)
-		if ! declare -F "step_$name" >/dev/null; then
+		if ! declare -F "step_${name%%+*}" "step_${name#*+}" >/dev/null; then
 			echo "there is no step or tier \"$name\": \"scripts/test.sh help\" lists them" >&2
 			exit 2
 		fi
@@ -287,7 +293,10 @@ for step in $steps; do
 	started=$SECONDS
 	(
 		set -e
-		"step_$step"
+		case $step in
+		*+*) together "step_${step%+*}" "step_${step#*+}" ;;
+		*) "step_$step" ;;
+		esac
 	)
 	if [ $? -eq 0 ]; then
 		echo "## $step: passed in $((SECONDS - started)) s"
