@@ -48,7 +48,7 @@ func (a absentTables) refuse(http.ResponseWriter, *http.Request) error {
 	return ckhttp.NoTables(a.explain())
 }
 
-// status says nothing in a cluster without tables, where nobody misses them.
+// status says nothing in a cluster without tables, where an operator expects none.
 func (a absentTables) status(_ context.Context, status *httpjson.TableStatus) []public.Problem {
 	if a.node.Topology().HasTables() {
 		status.NoTables = a.explain()
