@@ -41,19 +41,47 @@ type keyListing struct {
 	} `json:"keys"`
 }
 
-// Run writes the backup. To get a consistent snapshot of the metadata, it lists the key versions
-// before and after reading the values, and retries if they differ.
+// exportPage is the response of POST /backup/export.
+type exportPage struct {
+	backupChunk
+	Next          string `json:"next"` // empty in the last page
+	Revision      uint64 `json:"revision"`
+	OmitsOwnStore bool   `json:"omits_own_store"`
+}
+
+// Run writes the backup. It exports the first page before it reads the metadata. A node that is cut off would serve
+// old metadata, but it refuses the export, and the client then moves on to another node.
 func (c *backupCmd) Run(e *env) error {
 	header := backupHeader{Created: e.now().UTC()}
 	var err error
 	if header.ClusterID, err = c.pinCluster(e.ctx); err != nil {
 		return err
 	}
-	if err := c.get(e.ctx, "settings", nil, &header.Settings); err != nil {
+	first, err := c.export(e.ctx, "")
+	if err != nil {
+		return err
+	}
+	header.Revision, header.OmitsOwnStore = first.Revision, first.OmitsOwnStore
+	if err := c.readMetadata(e.ctx, &header); err != nil {
+		return err
+	}
+	noteOwnStore(e.stderr, header.OmitsOwnStore)
+	return c.printBackup(e, header, first)
+}
+
+func (c *backupCmd) export(ctx context.Context, cursor string) (page exportPage, err error) {
+	err = c.post(ctx, "backup/export", map[string]string{"from": cursor}, &page)
+	return page, err
+}
+
+// readMetadata adds the settings and the custom data to header. To get a consistent snapshot, it lists the key
+// versions before and after reading the values, and retries if they differ.
+func (c *backupCmd) readMetadata(ctx context.Context, header *backupHeader) (err error) {
+	if err := c.get(ctx, "settings", nil, &header.Settings); err != nil {
 		return err
 	}
 	var before keyListing
-	if err := c.get(e.ctx, "data", nil, &before); err != nil {
+	if err := c.get(ctx, "data", nil, &before); err != nil {
 		return err
 	}
 	for range maxBackupAttempts {
@@ -61,7 +89,7 @@ func (c *backupCmd) Run(e *env) error {
 		header.Data = make(map[string][]byte, len(before.Keys))
 		complete := true
 		for _, key := range before.Keys {
-			header.Data[key.Key], err = c.getValue(e.ctx, key.Key, key.Version)
+			header.Data[key.Key], err = c.getValue(ctx, key.Key, key.Version)
 			if hasErrorCode(err, "not_found") {
 				complete = false
 			} else if err != nil {
@@ -69,41 +97,27 @@ func (c *backupCmd) Run(e *env) error {
 			}
 		}
 		var after keyListing
-		if err := c.get(e.ctx, "data", nil, &after); err != nil {
+		if err := c.get(ctx, "data", nil, &after); err != nil {
 			return err
 		}
 		if complete && reflect.DeepEqual(before.Keys, after.Keys) {
-			return c.printBackup(e, header)
+			return nil
 		}
 		before = after
 	}
 	return errors.New("the metadata changed during every attempt to read it: retry when there are fewer writes")
 }
 
-// printBackup prints the backup file, with the chunks of the tables.
-func (c *backupCmd) printBackup(e *env, header backupHeader) (err error) {
-	var file *backupWriter
+// printBackup prints the backup file: the header, the first page of the export, and all pages that follow it.
+func (c *backupCmd) printBackup(e *env, header backupHeader, page exportPage) error {
+	file, err := newBackupWriter(e.stdout, header)
+	if err != nil {
+		return err
+	}
 	progress := e.startProgress()
 	defer progress.clear()
-	cursor := ""
 	var exported int64
 	for {
-		var page struct {
-			backupChunk
-			Next          string `json:"next"` // empty in the last page
-			Revision      uint64 `json:"revision"`
-			OmitsOwnStore bool   `json:"omits_own_store"`
-		}
-		if err := c.post(e.ctx, "backup/export", map[string]string{"from": cursor}, &page); err != nil {
-			return err
-		}
-		if file == nil { // The first page completes the header.
-			header.Revision, header.OmitsOwnStore = page.Revision, page.OmitsOwnStore
-			noteOwnStore(e.stderr, header.OmitsOwnStore)
-			if file, err = newBackupWriter(e.stdout, header); err != nil {
-				return err
-			}
-		}
 		if len(page.Data) > 0 { // A node without tables returns one empty page.
 			if err := file.Add(page.backupChunk); err != nil {
 				return err
@@ -114,7 +128,9 @@ func (c *backupCmd) printBackup(e *env, header backupHeader) (err error) {
 		}
 		exported += int64(len(page.Data))
 		progress.update("exported %s", formatBytes(exported))
-		cursor = page.Next
+		if page, err = c.export(e.ctx, page.Next); err != nil {
+			return err
+		}
 	}
 }
 

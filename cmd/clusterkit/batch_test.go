@@ -75,6 +75,29 @@ func TestBackup_IgnoresValueFromStaleNode(t *testing.T) {
 	}
 }
 
+// A node that is cut off still serves its old custom data, and only refuses the export.
+func TestBackup_TakesNoMetadataFromNodeThatRefusesTheExport(t *testing.T) {
+	t.Parallel()
+	n := startBackupNode(t)
+	_, want, _ := runCLI(t.Context(), "backup", "--addr", n.addr)
+	var hasRefused atomic.Bool
+	addr := startBalancer(t, n.addr, func(w http.ResponseWriter, r *http.Request) bool {
+		switch {
+		case r.URL.Path == "/data" && !hasRefused.Load():
+			respondWith(http.StatusOK, "application/json", `{"keys":[]}`)(w, r)
+		case r.URL.Path == "/backup/export" && !hasRefused.Swap(true):
+			respondWith(http.StatusServiceUnavailable, "application/json", `{"error":{"code":"no_leader"}}`)(w, r)
+		default:
+			return false
+		}
+		return true
+	})
+	code, backup, stderr := runCLI(t.Context(), "backup", "--addr", addr)
+	if code != 0 || withoutDate(backup) != withoutDate(want) {
+		t.Errorf("backup exited with %d and %q, and printed %q, want %q", code, stderr, backup, want)
+	}
+}
+
 // withoutDate removes the date of a backup, and the checksum that covers it.
 func withoutDate(backup string) string {
 	return regexp.MustCompile(`"(created|sha256)":"[^"]*"`).ReplaceAllString(backup, "")

@@ -75,9 +75,14 @@ func (a absentTables) exportHeader(w http.ResponseWriter, r *http.Request) error
 	if err := cmp.Or(ckhttp.DecodeJSON(w, r, &in, ckhttp.MaxJSON), a.handler.CheckBackupSource()); err != nil {
 		return err
 	}
+	hasQuorum := a.node.HasQuorum() // Asked first, because a quorum means that the topology below has caught up.
 	// With a cursor, a node with tables has begun this backup.
 	if in.From != "" || a.node.Topology().TablesEnabled() {
 		return a.refuse(w, r)
+	}
+	if !hasQuorum {
+		return fmt.Errorf("%w: %s reaches no quorum, so it may not know all tables and custom data: "+
+			"back up through another node, or once the quorum is back", public.ErrUnavailable, a.node.ID())
 	}
 	header, err := a.handler.BackupHeader("")
 	if err != nil {

@@ -344,7 +344,8 @@ func FuzzOperations(f *testing.F) {
 // viewOfTables is what node "a" sees of a cluster whose tables are on node "b".
 type viewOfTables struct{ tablehost.View }
 
-func (viewOfTables) ID() string { return "a" }
+func (viewOfTables) ID() string      { return "a" }
+func (viewOfTables) HasQuorum() bool { return false }
 
 func (viewOfTables) Topology() *topology.Topology {
 	return &topology.Topology{Nodes: []*topology.Node{{ID: "b", State: topology.NodeActive, HasTables: true}}}
@@ -356,4 +357,16 @@ func TestWithoutTables_RefusesABackupThatWouldOmitThem(t *testing.T) {
 	h := ckhttp.New(ckhttp.Config{Names: []string{"example.com"}, Node: fakeNode{}, Access: anyone})
 	h.Extend(tablehost.WithoutTables(h, viewOfTables{}))
 	wantError(t, "export", do(h, http.MethodPost, "/backup/export", "{}"), http.StatusNotFound, "no_tables")
+}
+
+// staleView is what node "a" sees after it has restarted alone, from a snapshot that is older than the first table.
+type staleView struct{ viewOfTables }
+
+func (staleView) Topology() *topology.Topology { return fakeNode{}.Topology() }
+
+func TestWithoutTables_RefusesABackupWithoutAQuorum(t *testing.T) {
+	t.Parallel()
+	h := ckhttp.New(ckhttp.Config{Names: []string{"example.com"}, Node: fakeNode{}, Access: anyone})
+	h.Extend(tablehost.WithoutTables(h, staleView{}))
+	wantError(t, "export", do(h, http.MethodPost, "/backup/export", "{}"), http.StatusServiceUnavailable, "no_leader")
 }
