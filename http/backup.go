@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"net/http"
 	"slices"
+	"strconv"
 
 	"github.com/skshohagmiah/clusterkit/http/api"
 	"github.com/skshohagmiah/clusterkit/internal/topology"
@@ -17,6 +18,8 @@ import (
 type BackupHeader struct {
 	// Store is topology.TableStore, or "" if the program has no tables.
 	Store string `json:"store"`
+	// Version is the version of the node's topology. A client passes it on in api.MinVersionHeader.
+	Version uint64 `json:"version,omitempty"`
 	// Revision bounds the fencing tokens that the cluster has issued, even if it has no tables.
 	Revision uint64 `json:"revision,omitempty"`
 	// OmitsOwnStore reports that the program of a node has a store of its own, which no chunk includes.
@@ -38,9 +41,27 @@ func (h *Handler) BackupHeader(store string) (BackupHeader, error) {
 	if err != nil {
 		return BackupHeader{}, err
 	}
-	header := BackupHeader{Store: store, OmitsOwnStore: slices.ContainsFunc(t.Nodes, (*topology.Node).HasOwnStore)}
+	header := BackupHeader{
+		Store: store, Version: t.Version, OmitsOwnStore: slices.ContainsFunc(t.Nodes, (*topology.Node).HasOwnStore),
+	}
 	header.Revision, _ = fsm.FirstUnusedRevision(t)
 	return header, nil
+}
+
+// checkMinVersion rejects a request whose api.MinVersionHeader is ahead of this node's topology.
+func (h *Handler) checkMinVersion(r *http.Request) error {
+	text := r.Header.Get(api.MinVersionHeader)
+	if text == "" {
+		return nil
+	}
+	want, err := strconv.ParseUint(text, 10, 64)
+	if err != nil {
+		return codeInvalidParam.errorf("%s is %.30q: send a topology version", api.MinVersionHeader, text)
+	}
+	if h.node.Topology().Version < want {
+		return codeNotReady.errorf("this node has not applied topology version %d: ask another node", want)
+	}
+	return nil
 }
 
 // beginRestore serves POST /backup/begin. It raises the fencing tokens, and applies those settings of a backup that

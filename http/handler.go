@@ -124,6 +124,9 @@ func (h *Handler) protect(e Endpoint) http.HandlerFunc {
 		if err == nil {
 			err = e.checkRule(req)
 		}
+		if err == nil && required != PermNone { // Without a permission, a caller must not learn the version.
+			err = h.checkMinVersion(req)
+		}
 		if err == nil {
 			chargeResponseTo(w, req, required)
 			err = e.Serve(w, req)

@@ -1066,6 +1066,7 @@ components:
         data: {description: "Data in a format that the store defines."}
         next: {type: string, description: The cursor of the next chunk}
         revision: {type: integer, description: "Bounds the fencing tokens that the cluster has issued. Pass it to /backup/begin"}
+        version: {type: integer, description: "The node's topology version. Send it in the header Clusterkit-Min-Version of later requests, so that a node with older settings or custom data responds with 503"}
         omits_own_store: {type: boolean, description: "The program of a node has a store of its own, which no chunk includes"}
     Settings:
       type: object

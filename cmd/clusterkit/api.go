@@ -16,9 +16,11 @@ import (
 	"net/url"
 	"os"
 	"slices"
+	"strconv"
 	"strings"
 	"time"
 
+	"github.com/skshohagmiah/clusterkit/http/api"
 	"github.com/skshohagmiah/clusterkit/internal/auth/certs"
 	"github.com/skshohagmiah/clusterkit/internal/auth/httpauth"
 	"github.com/skshohagmiah/clusterkit/internal/auth/localauth"
@@ -84,6 +86,8 @@ type apiClient struct {
 
 	// clusterID, if set, makes a node of another cluster reject the requests.
 	clusterID string
+	// minVersion, if set, makes a node with an older topology reject the requests.
+	minVersion uint64
 	// offersCredentials repeats even a successful request with the user's credentials, for a public document that
 	// tells an operator more.
 	offersCredentials bool
@@ -203,6 +207,9 @@ func (a apiClient) send(
 	maps.Copy(req.Header, header)
 	if a.clusterID != "" {
 		req.Header.Set(streams.ClusterHeader, a.clusterID)
+	}
+	if a.minVersion != 0 {
+		req.Header.Set(api.MinVersionHeader, strconv.FormatUint(a.minVersion, 10))
 	}
 	if req.ContentLength > expectContinueBytes {
 		// A node that demands authentication closes the connection without reading the body.

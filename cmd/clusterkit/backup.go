@@ -45,12 +45,13 @@ type keyListing struct {
 type exportPage struct {
 	backupChunk
 	Next          string `json:"next"` // empty in the last page
+	Version       uint64 `json:"version"`
 	Revision      uint64 `json:"revision"`
 	OmitsOwnStore bool   `json:"omits_own_store"`
 }
 
-// Run writes the backup. It exports the first page before it reads the metadata. A node that is cut off would serve
-// old metadata, but it refuses the export, and the client then moves on to another node.
+// Run writes the backup. A node that is cut off still serves its old metadata, but refuses an export. So Run exports
+// the first page first, and then accepts only nodes whose topology is at least as new as that page.
 func (c *backupCmd) Run(e *env) error {
 	header := backupHeader{Created: e.now().UTC()}
 	var err error
@@ -61,6 +62,7 @@ func (c *backupCmd) Run(e *env) error {
 	if err != nil {
 		return err
 	}
+	c.minVersion = first.Version
 	header.Revision, header.OmitsOwnStore = first.Revision, first.OmitsOwnStore
 	if err := c.readMetadata(e.ctx, &header); err != nil {
 		return err

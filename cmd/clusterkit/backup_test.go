@@ -40,7 +40,8 @@ func startBackupNode(t *testing.T) *backupNode {
 		case r.URL.Path == "/backup/export" && n.hasUnknownStore.Load():
 			response = `{"store":"fake","data":"one"}`
 		case r.URL.Path == "/backup/export":
-			response = fmt.Sprintf(`{"store":"replica","data":{"format":%d},"next":"second"}`, tablebackup.Version)
+			response = fmt.Sprintf(`{"store":"replica","version":7,"data":{"format":%d},"next":"second"}`,
+				tablebackup.Version)
 		case r.Method == http.MethodPost:
 			n.mu.Lock()
 			defer n.mu.Unlock()

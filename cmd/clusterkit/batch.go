@@ -3,6 +3,7 @@ package main
 import (
 	"context"
 	"errors"
+	"fmt"
 	"net/url"
 	"slices"
 	"strings"
@@ -86,12 +87,21 @@ func (c *batchClient) post(ctx context.Context, path string, request, result any
 
 // retry calls send until it succeeds, a node refuses the request, or the attempts are used up.
 func (c *batchClient) retry(ctx context.Context, send func() error) error {
+	var lastResponse error
 	for attempt := 1; ; attempt++ {
 		err := send()
 		apiErr, responded := errors.AsType[*apiError](err)
 		refused := responded && !slices.Contains(temporaryErrorCodes, apiErr.Code)
 		incompatible := errors.Is(err, version.ErrIncompatible)
-		if err == nil || refused || incompatible || attempt == maxBatchAttempts+len(c.otherHosts) {
+		if err == nil || refused || incompatible {
+			return err
+		}
+		if responded {
+			lastResponse = err
+		} else if lastResponse != nil { // A survivor knows why the cluster fails, and a dead node does not.
+			err = fmt.Errorf("%w; then: %v", lastResponse, err)
+		}
+		if attempt == maxBatchAttempts+len(c.otherHosts) {
 			return err
 		}
 		c.switchNode()

@@ -10,6 +10,7 @@ import (
 	"sync/atomic"
 	"testing"
 
+	"github.com/skshohagmiah/clusterkit/http/api"
 	"github.com/skshohagmiah/clusterkit/internal/transport/streams"
 )
 
@@ -75,26 +76,34 @@ func TestBackup_IgnoresValueFromStaleNode(t *testing.T) {
 	}
 }
 
-// A node that is cut off still serves its old custom data, and only refuses the export.
-func TestBackup_TakesNoMetadataFromNodeThatRefusesTheExport(t *testing.T) {
+func TestBackup_TakesMetadataOnlyFromNodesAsNewAsTheExport(t *testing.T) {
 	t.Parallel()
-	n := startBackupNode(t)
-	_, want, _ := runCLI(t.Context(), "backup", "--addr", n.addr)
-	var hasRefused atomic.Bool
-	addr := startBalancer(t, n.addr, func(w http.ResponseWriter, r *http.Request) bool {
-		switch {
-		case r.URL.Path == "/data" && !hasRefused.Load():
-			respondWith(http.StatusOK, "application/json", `{"keys":[]}`)(w, r)
-		case r.URL.Path == "/backup/export" && !hasRefused.Swap(true):
-			respondWith(http.StatusServiceUnavailable, "application/json", `{"error":{"code":"no_leader"}}`)(w, r)
-		default:
-			return false
+	addr := startBalancer(t, startBackupNode(t).addr, func(_ http.ResponseWriter, r *http.Request) bool {
+		readsMetadata := r.URL.Path == "/data" || r.URL.Path == "/settings"
+		if got := r.Header.Get(api.MinVersionHeader); readsMetadata && got != "7" {
+			t.Errorf("%s requires the version %q, want that of the first page", r.URL, got)
 		}
+		return false
+	})
+	if code, _, stderr := runCLI(t.Context(), "backup", "--addr", addr); code != 0 {
+		t.Errorf("backup exited with %d and %q", code, stderr)
+	}
+}
+
+func TestBackup_ReportsWhatTheSurvivorSays(t *testing.T) {
+	t.Parallel()
+	var hasResponded atomic.Bool
+	addr := startBalancer(t, startBackupNode(t).addr, func(w http.ResponseWriter, r *http.Request) bool {
+		if hasResponded.Swap(true) {
+			panic(http.ErrAbortHandler)
+		}
+		const refusal = `{"error":{"code":"no_leader","message":"no quorum"}}`
+		respondWith(http.StatusServiceUnavailable, "application/json", refusal)(w, r)
 		return true
 	})
-	code, backup, stderr := runCLI(t.Context(), "backup", "--addr", addr)
-	if code != 0 || withoutDate(backup) != withoutDate(want) {
-		t.Errorf("backup exited with %d and %q, and printed %q, want %q", code, stderr, backup, want)
+	code, _, stderr := runCLI(t.Context(), "backup", "--addr", addr)
+	if code != 1 || !strings.Contains(stderr, "no quorum") {
+		t.Errorf("backup exited with %d and %q, want 1 and the node's message", code, stderr)
 	}
 }
 

@@ -347,6 +347,8 @@ func parseNonTestFiles(t *testing.T, tree fs.FS) map[string]*ast.File {
 		switch {
 		case err != nil || name == ".":
 			return err
+		case name == "bin":
+			return fs.SkipDir // "make kubernetes" unpacks sources there.
 		case d.IsDir() && (d.Name() == "testdata" || strings.ContainsAny(d.Name()[:1], "._")):
 			return fs.SkipDir // as the go command does
 		case !strings.HasSuffix(name, ".go") || strings.HasSuffix(name, "_test.go"):

@@ -75,7 +75,7 @@ func (a absentTables) exportHeader(w http.ResponseWriter, r *http.Request) error
 	if err := cmp.Or(ckhttp.DecodeJSON(w, r, &in, ckhttp.MaxJSON), a.handler.CheckBackupSource()); err != nil {
 		return err
 	}
-	hasQuorum := a.node.HasQuorum() // Asked first, because a quorum means that the topology below has caught up.
+	hasQuorum := a.node.HasQuorum() // Asked first: a restarted node gets its quorum after it has replayed the log.
 	// With a cursor, a node with tables has begun this backup.
 	if in.From != "" || a.node.Topology().TablesEnabled() {
 		return a.refuse(w, r)
