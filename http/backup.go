@@ -26,11 +26,17 @@ type BackupHeader struct {
 	OmitsOwnStore bool `json:"omits_own_store,omitempty"`
 }
 
-// CheckBackupSource returns topology.ErrInvalid if no backup may be made through this node.
-func (h *Handler) CheckBackupSource() error {
+// CheckBackupSource returns an error unless this node may export the chunk at cursor, which is "" for the first one.
+// It is topology.ErrInvalid on a node with ForwardOnly, and has the code no_leader if a backup would begin without a
+// quorum. Later chunks may wait for an election instead, so that a long backup survives it.
+func (h *Handler) CheckBackupSource(cursor string) error {
 	if h.config.ForwardOnly { // Its program need not declare every store, so the backup could lack some.
 		return fmt.Errorf("%w: node %s has ForwardOnly: back up through a node that owns partitions",
 			topology.ErrInvalid, h.node.ID())
+	}
+	if cursor == "" && !h.hasLease() {
+		return codeNoLeader.errorf("node %s reaches no quorum, so it may not know all tables and custom data: "+
+			"back up through another node, or once the quorum is back", h.node.ID())
 	}
 	return nil
 }

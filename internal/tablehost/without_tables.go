@@ -1,7 +1,6 @@
 package tablehost
 
 import (
-	"cmp"
 	"context"
 	"fmt"
 	"net/http"
@@ -72,17 +71,15 @@ func (a absentTables) exportHeader(w http.ResponseWriter, r *http.Request) error
 	var in struct {
 		From string `json:"from"`
 	}
-	if err := cmp.Or(ckhttp.DecodeJSON(w, r, &in, ckhttp.MaxJSON), a.handler.CheckBackupSource()); err != nil {
+	if err := ckhttp.DecodeJSON(w, r, &in, ckhttp.MaxJSON); err != nil {
 		return err
 	}
-	hasQuorum := a.node.HasQuorum() // Asked first: a restarted node gets its quorum after it has replayed the log.
+	if err := a.handler.CheckBackupSource(in.From); err != nil {
+		return err
+	}
 	// With a cursor, a node with tables has begun this backup.
 	if in.From != "" || a.node.Topology().TablesEnabled() {
 		return a.refuse(w, r)
-	}
-	if !hasQuorum {
-		return fmt.Errorf("%w: %s reaches no quorum, so it may not know all tables and custom data: "+
-			"back up through another node, or once the quorum is back", public.ErrUnavailable, a.node.ID())
 	}
 	header, err := a.handler.BackupHeader("")
 	if err != nil {

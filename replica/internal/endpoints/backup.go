@@ -41,7 +41,7 @@ func (s server) exportBackup(w http.ResponseWriter, r *http.Request) error {
 	if err := ckhttp.DecodeJSON(w, r, &in, maxBackupChunkBytes); err != nil {
 		return err
 	}
-	if err := s.handler.CheckBackupSource(); err != nil {
+	if err := s.handler.CheckBackupSource(in.From); err != nil {
 		return err
 	}
 	var chunk backupChunk

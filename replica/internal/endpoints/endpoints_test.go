@@ -34,7 +34,7 @@ func (fakeNode) ID() string                             { return "a" }
 func (fakeNode) Observations() health.Observations      { return health.Observations{NoQuorum: true} }
 func (fakeNode) Ready() []ckhttp.Check                  { return nil }
 func (fakeNode) Certificates() map[string]time.Duration { return nil }
-func (fakeNode) Lease() ckhttp.Lease                    { return ckhttp.Lease{} }
+func (fakeNode) Lease() ckhttp.Lease                    { return ckhttp.Lease{Valid: true} }
 func (fakeNode) Hooks() fsm.HookStats                   { return fsm.HookStats{} }
 func (fakeNode) WorkloadStats() []ckhttp.WorkloadStats  { return nil }
 func (fakeNode) Consensus() fsm.RaftStatus              { return fsm.RaftStatus{} }
@@ -344,14 +344,12 @@ func FuzzOperations(f *testing.F) {
 // viewOfTables is what node "a" sees of a cluster whose tables are on node "b".
 type viewOfTables struct{ tablehost.View }
 
-func (viewOfTables) ID() string      { return "a" }
-func (viewOfTables) HasQuorum() bool { return false }
+func (viewOfTables) ID() string { return "a" }
 
 func (viewOfTables) Topology() *topology.Topology {
 	return &topology.Topology{Nodes: []*topology.Node{{ID: "b", State: topology.NodeActive, HasTables: true}}}
 }
 
-// Without a quorum, no leader refuses a node that has neither tables nor ForwardOnly.
 func TestWithoutTables_RefusesABackupThatWouldOmitThem(t *testing.T) {
 	t.Parallel()
 	h := ckhttp.New(ckhttp.Config{Names: []string{"example.com"}, Node: fakeNode{}, Access: anyone})
@@ -359,14 +357,19 @@ func TestWithoutTables_RefusesABackupThatWouldOmitThem(t *testing.T) {
 	wantError(t, "export", do(h, http.MethodPost, "/backup/export", "{}"), http.StatusNotFound, "no_tables")
 }
 
-// staleView is what node "a" sees after it has restarted alone, from a snapshot that is older than the first table.
-type staleView struct{ viewOfTables }
+// nodeWithoutQuorum may have restarted alone, from a snapshot that is older than the cluster's first table.
+type nodeWithoutQuorum struct{ fakeNode }
 
-func (staleView) Topology() *topology.Topology { return fakeNode{}.Topology() }
+func (nodeWithoutQuorum) Lease() ckhttp.Lease { return ckhttp.Lease{} }
 
-func TestWithoutTables_RefusesABackupWithoutAQuorum(t *testing.T) {
+func TestExport_BeginsOnlyWithAQuorum(t *testing.T) {
 	t.Parallel()
-	h := ckhttp.New(ckhttp.Config{Names: []string{"example.com"}, Node: fakeNode{}, Access: anyone})
-	h.Extend(tablehost.WithoutTables(h, staleView{}))
-	wantError(t, "export", do(h, http.MethodPost, "/backup/export", "{}"), http.StatusServiceUnavailable, "no_leader")
+	h := ckhttp.New(ckhttp.Config{Names: []string{"example.com"}, Node: nodeWithoutQuorum{}, Access: anyone})
+	h.Extend(tablehost.WithoutTables(h, viewOfTables{}))
+	wantError(t, "without tables", do(h, "POST", "/backup/export", "{}"), http.StatusServiceUnavailable, "no_leader")
+	Register(h, &fakeTables{})
+	wantError(t, "with tables", do(h, "POST", "/backup/export", "{}"), http.StatusServiceUnavailable, "no_leader")
+	if w := do(h, "POST", "/backup/export", `{"from":"second"}`); w.Code != http.StatusOK {
+		t.Errorf("a later chunk: got %d %s", w.Code, w.Body)
+	}
 }
