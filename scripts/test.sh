@@ -9,7 +9,7 @@ set -euo pipefail
 cd "$(dirname "$0")/.."
 
 quick="vet components features"
-ci="lint system race crashes+models redis+alerts" # crashes and redis mostly wait
+ci="lint system race crashes+redis alerts" # crashes and redis mostly wait
 long="full matrix matrix-short-lease sequences mutations histories engine-histories race-system race-tables race-rest
 	portable peers gin sqlite cross install release-check faults upgrade soak monitoring attack page"
 
@@ -119,13 +119,9 @@ step_system() { ## whole clusters, each event of the matrix once, the manual, an
 	together modules library
 }
 
-step_models() { ## the model checkers of leases and of the replicated log, at full depth
-	run_tests ./raftstore/lease ./replica/internal/replog
-}
-
-step_race() { ## the race detector on the concurrent components, and on each feature in a crash, a rollout and a split
+step_race() { ## the race detector on the concurrent components, and on each feature in a crash
 	components() { run_race_tests -short $(concurrent_packages | except $system_dirs $computing_dirs); }
-	features() { run_race_tests -run '^TestMatrix$/./^(kill-leader|rolling-restart|split)$/3-nodes' $matrix; }
+	features() { run_race_tests -run '^TestMatrix$/./^kill-leader$/3-nodes' $matrix; }
 	together features components # With the race detector, a process in virtual time uses only one core.
 }
 
@@ -146,9 +142,8 @@ step_alerts() { ## the alert rules on written series, and on those of a few cell
 
 # The long tier. Some steps measure time, CPU or memory, and need an idle machine.
 
-step_full() { ## all tests but the matrix without -short, which adds larger inputs, real processes and timings
+step_full() { ## all tests but the matrix without -short, which adds larger inputs and models, processes and timings
 	run_tests -p 2 $(go list ./... | except $matrix)
-	run_tests -run TestLoad_SkewedTenants ./rebalance -args -all-loads
 	in_modules "$other_modules" run_tests -p 1 -parallel 2 ./...
 }
 
@@ -178,8 +173,9 @@ step_engine-histories() { ## random faults in the simulators of tables (SEEDS=10
 	run_tests -count=1 -timeout 90m ./replica/internal/{combiner,sim} -args -seeds "${SEEDS:-10000}"
 }
 
-step_race-system() { ## the race detector on the system tests
+step_race-system() { ## the race detector on the system tests, and on each feature in a rollout and a split
 	run_race_tests -short ./internal/systemtest/... ./clustertest
+	run_race_tests -run '^TestMatrix$/./^(rolling-restart|split)$/3-nodes' $matrix
 }
 
 step_race-tables() { ## the race detector on tables, locks and state machines

@@ -27,7 +27,7 @@ jobs:
           cache-dependency-path: "**/go.sum"
       - run: make test
       - run: sudo apt-get update && sudo apt-get install -y redis-server prometheus
-      - run: scripts/test.sh system models race redis alerts
+      - run: scripts/test.sh system race redis alerts
       - run: TIMING=false scripts/test.sh peers gin sqlite upgrade cross install release-check
 
   # Windows has no make, so this job calls go test itself.
