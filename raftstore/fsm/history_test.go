@@ -572,7 +572,7 @@ func (h *history) checkCommandGuarantees(before, after *topology.Topology, c Com
 				return err
 			}
 		case MarkLagging:
-			if err := checkEviction(prev, next, c); err != nil {
+			if err := checkEviction(before, prev, next, c); err != nil {
 				return err
 			}
 		case MarkReplica:
@@ -609,10 +609,14 @@ func (h *history) checkCommandGuarantees(before, after *topology.Topology, c Com
 }
 
 // checkEviction verifies that an eviction starts no copy, and takes no other replica out of the in-sync set.
-func checkEviction(prev, next *topology.Partition, c MarkLagging) error {
+func checkEviction(before *topology.Topology, prev, next *topology.Partition, c MarkLagging) error {
 	for _, old := range prev.Replicas {
 		r := next.Replica(old.Node)
 		isEvicted := c.Partition == prev.Index && c.Node == old.Node
+		isStoreDown := before.Node(old.Node).Impairment == topology.ImpairmentStoreDown
+		if isEvicted && isStoreDown && r != nil && r.State == topology.ReplicaOut {
+			continue // Only the minimum of in-sync replicas had kept it in. A replica that is out starts no copy.
+		}
 		if r != nil && r.Session != old.Session {
 			return fmt.Errorf("%s: %+v starts a new session on %s", prev.ID, c, old.Node)
 		}
