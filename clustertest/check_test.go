@@ -58,9 +58,6 @@ func TestCheckStore_NamesTheRuleOfEachFault(t *testing.T) {
 		ignoresCopyError:    ruleFinishCopy,
 		ignoresUnknown:      ruleAcknowledge,
 	} {
-		if testing.Short() && want != ruleAcknowledge {
-			continue // Each fault needs a whole check. make test-long tries the other rules.
-		}
 		t.Run(string(f), func(t *testing.T) { wantFailure(t, checkStore(t, kvStore(f)), string(want)) })
 	}
 }

@@ -2,6 +2,7 @@ package rebalance
 
 import (
 	"cmp"
+	"flag"
 	"fmt"
 	"math"
 	"math/rand/v2"
@@ -505,12 +506,11 @@ func simulateTenants(t *testing.T, kind tenants.Kind, partitions, nodes int) ten
 	return result
 }
 
+var allLoads = flag.Bool("all-loads", false, "run every row of TestLoad_SkewedTenants, which takes a minute")
+
 // TestLoad_SkewedTenants runs the planner and the state machine on a day of the load of 10,000 tenants.
-// It logs its results.
+// It logs its results, and make test-long runs all rows.
 func TestLoad_SkewedTenants(t *testing.T) {
-	if testing.Short() {
-		t.Skip("simulates days of load; make test-long runs it")
-	}
 	t.Parallel()
 	tests := []struct {
 		name              string
@@ -522,6 +522,9 @@ func TestLoad_SkewedTenants(t *testing.T) {
 		{"shifting", tenants.Shifting, 256, 10, tenantResult{hottest: 1.40, movesPerHour: 15}},
 		{"steady", tenants.Steady, 64, 5, tenantResult{hottest: 1.15, movesPerHour: 1}},
 		{"steady", tenants.Steady, 256, 10, tenantResult{hottest: 1.40, movesPerHour: 1}},
+	}
+	if !*allLoads {
+		tests = tests[:1]
 	}
 	for _, test := range tests {
 		t.Run(fmt.Sprintf("%s/%dx%d", test.name, test.partitions, test.nodes), func(t *testing.T) {

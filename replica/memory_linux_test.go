@@ -42,9 +42,6 @@ func processBytes(t *testing.T, field string) int64 {
 }
 
 func TestVolatile_ResidentMemoryStaysWithinBudget(t *testing.T) {
-	if testing.Short() {
-		t.Skip("measures the memory of a process; make test-long runs it")
-	}
 	if !*memoryIsolated {
 		child := exec.CommandContext(t.Context(), os.Args[0], "-test.v", "-test.run=^"+t.Name()+"$", "-memory.isolated",
 			fmt.Sprint("-memory.budget=", *memoryBudgetMiB), fmt.Sprint("-memory.value=", *memoryValueBytes))

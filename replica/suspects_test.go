@@ -270,9 +270,6 @@ func TestReconcile_ParksKeyOnVolatileNodes(t *testing.T) {
 }
 
 func TestReconcile_ParksKeyThatWritesItselfBeforeItCrashes(t *testing.T) {
-	if testing.Short() {
-		t.Skip("restarts a real process many times; make test-long runs it")
-	}
 	c := startCrashCluster(t, 1, false)
 	c.run("bad", "write-and-exit")
 	c.waitParked("bad")
@@ -296,9 +293,6 @@ func TestReconcile_ParksKeyThatWritesItselfBeforeItCrashes(t *testing.T) {
 }
 
 func TestReconcile_DoesNotParkKeyAfterUnrelatedKills(t *testing.T) {
-	if testing.Short() {
-		t.Skip("restarts a real process many times; make test-long runs it")
-	}
 	c := startCrashCluster(t, 1, false)
 	c.run("innocent", "busy")
 	for range 2*reconcile.MaxIsolatedAttempts + 2 {

@@ -144,6 +144,7 @@ step_alerts() { ## the alert rules on written series, and on those of a few cell
 
 step_full() { ## all tests but the matrix without -short, which adds larger inputs and models, processes and timings
 	run_tests -p 2 $(go list ./... | except $matrix)
+	run_tests -run TestLoad_SkewedTenants ./rebalance -args -all-loads
 	in_modules "$other_modules" run_tests -p 1 -parallel 2 ./...
 }
 

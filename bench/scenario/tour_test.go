@@ -53,9 +53,6 @@ func TestTour_ExamplesKeepTheirPromises(t *testing.T) {
 }
 
 func TestTour_PrimaryOnlyTableLosesOnlyRecentWritesAndSaysSo(t *testing.T) {
-	if testing.Short() {
-		t.Skip("takes another tour of real processes; make test-long runs it")
-	}
 	t.Parallel()
 	tour := startTour(t, system.TableServer, 3)
 	must(t, tour.Client.Set(t.Context(), "first", "waits for the table"))
@@ -84,9 +81,6 @@ type forgetsDeletes struct{ cluster.Client }
 func (forgetsDeletes) Delete(context.Context, string) error { return nil }
 
 func TestTour_CatchesALossWithoutAKill(t *testing.T) {
-	if testing.Short() {
-		t.Skip("takes another tour of real processes; make test-long runs it")
-	}
 	t.Parallel()
 	tour := startTour(t, system.Async, 3)
 	tour.Client = forgetsDeletes{tour.Client}
