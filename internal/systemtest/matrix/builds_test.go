@@ -3,6 +3,8 @@ package matrix
 import (
 	"errors"
 	"fmt"
+	"os"
+	"path/filepath"
 	"slices"
 	"time"
 
@@ -144,9 +146,36 @@ func (w *world) expectStoppedMachine(node *clusterkit.ClusterKit) {
 	w.expect(len(health.Find(topology.ProblemNoIntactReplica)) == 0, "%+v blames no disk", health)
 }
 
+// endTrial accepts the running build as an operator does, by deleting the states that were set aside. An earlier event
+// may have left it on trial, and the manual says that nothing checks a second deployment then. A power failure is
+// enough for that here, because package clustertest counts each start as a new binary.
+func (w *world) endTrial() {
+	var setAside []string
+	for _, i := range w.cluster.Running() {
+		dirs, err := filepath.Glob(filepath.Join(w.cluster.DataDir(i), machinesDir, "*", "set-aside-*"))
+		w.must("find the states that were set aside", err)
+		setAside = append(setAside, dirs...)
+	}
+	if len(setAside) == 0 {
+		return
+	}
+	for _, dir := range setAside {
+		w.must("delete a state that was set aside", os.RemoveAll(dir))
+	}
+	w.await("no node keeps an old state", recoveryLimit, func() error {
+		for _, i := range w.cluster.Running() {
+			if kept := w.cluster.Node(i).Health().Find(topology.ProblemMachineSetAside); len(kept) > 0 {
+				return fmt.Errorf("health has %+v", kept)
+			}
+		}
+		return nil
+	})
+}
+
 // faultyEverywhere restarts all nodes together with a bug, and then deploys the previous build node by node.
 func faultyEverywhere(bug machineBug) func(*world) {
 	return func(w *world) {
+		w.endTrial()
 		defer w.outage("no node runs a build that works")()
 		all := w.cluster.Running()
 		w.stop(all...)

@@ -30,6 +30,7 @@ var witness = nodes(2, 5, "no old build applies the same commands")
 // faultyRollout expects that the bug never gets past the first node.
 func faultyRollout(bug machineBug) func(*world) {
 	return func(w *world) {
+		w.endTrial()
 		endOutage := func() {}
 		if w.size == 1 {
 			endOutage = w.outage("no node runs a build that works")
@@ -72,6 +73,7 @@ func faultyRollout(bug machineBug) func(*world) {
 // the cluster can spare an old one, so the surge may halt only at a later node.
 func faultySurge(bug machineBug) func(*world) {
 	return func(w *world) {
+		w.endTrial()
 		w.build.bug = bug
 		var faulty, retired []int
 		for _, old := range w.cluster.Running() {
