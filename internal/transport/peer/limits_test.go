@@ -3,6 +3,7 @@ package peer
 import (
 	"bytes"
 	"context"
+	"crypto/tls"
 	"errors"
 	"io"
 	"log/slog"
@@ -294,6 +295,32 @@ func TestPort_TLSCloseIsPrompt(t *testing.T) {
 	if took := time.Since(began); took > 3*time.Second {
 		t.Errorf("Close took %v, want at most 3s", took)
 	}
+}
+
+// closingSecurity closes a port between the TLS handshake of a stream and its preamble.
+type closingSecurity struct {
+	Security
+	port chan *Port
+}
+
+func (s closingSecurity) Watch(conn *tls.Conn, raw net.Conn) net.Conn {
+	watched := s.Security.Watch(conn, raw)
+	(<-s.port).Close()
+	return watched
+}
+
+// Close interrupts a stream from another goroutine, while the stream switches to TLS. The race detector checks that.
+func TestPort_CloseInterruptsHandshake(t *testing.T) {
+	t.Parallel()
+	security := closingSecurity{Security: newCertStore(t), port: make(chan *Port, 1)}
+	p := startPort(t, Config{Security: security})
+	security.port <- p
+	conn, err := tls.Dial("tcp", p.Addr().String(), security.ClientConfig())
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer func() { _ = conn.Close() }()
+	awaitClose(t, conn)
 }
 
 var _ Security = (*certs.Store)(nil)

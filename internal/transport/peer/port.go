@@ -214,7 +214,8 @@ var expiredDeadline = time.Unix(1, 0)
 func (p *Port) handshake(s *stream) (Kind, error) {
 	ctx, cancel := context.WithTimeout(p.ctx, p.config.Limits.HandshakeTimeout)
 	defer cancel()
-	stopTimeout := context.AfterFunc(ctx, func() { _ = s.SetReadDeadline(expiredDeadline) })
+	raw := s.Conn // readPreamble may replace s.Conn while the callback runs.
+	stopTimeout := context.AfterFunc(ctx, func() { _ = raw.SetReadDeadline(expiredDeadline) })
 	var preamble [preambleBytes]byte
 	var recalled MemberTag
 	err := p.readPreamble(ctx, s, preamble[:])
