@@ -118,7 +118,8 @@ const (
 
 // The problems of nodes and their data, with SeverityDegraded.
 const (
-	// ProblemNodeDown means that a member is down, and that the cluster misses its replicas or its vote.
+	// ProblemNodeDown means that a member is down, and that the cluster misses its replicas or its vote. If the node
+	// went silent, the problem lasts until its jobs and locks may pass on, even if it returns or is removed sooner.
 	ProblemNodeDown ProblemKind = "node_down"
 	// ProblemSuspended means that an active node cannot serve, so primary roles and the Raft leadership prefer other
 	// nodes. The message has the reason, such as an [Impairment], "lagging", "slow link", "flapping" or "job failing".

@@ -134,6 +134,12 @@ var healthCases = []struct {
 		c.c.State, c.c.Reason = topology.NodeDown, topology.DownStopped
 		c.Stragglers = []topology.Straggler{{Node: "c"}}
 	}},
+	{"degraded node_down@c", "c went silent", func(c *cluster) { // It has returned, twice.
+		c.Stragglers = []topology.Straggler{{Node: "c", Registration: 1}, {Node: "c", Registration: 2}}
+	}},
+	{"degraded node_down@removed", "removed went silent", func(c *cluster) {
+		c.Stragglers = []topology.Straggler{{Node: "removed"}}
+	}},
 	{"healthy paused", "many nodes", func(c *cluster) { c.Pause = &topology.Pause{Reason: topology.PauseMassFailure} }},
 	{"healthy only_forwards", "", (*cluster).forwardOnly},
 	{"healthy few_voters", "only 2 of 3", func(c *cluster) { c.c.NonVoter = true }},

@@ -18,15 +18,23 @@ func degradedNode(kind public.ProblemKind, node, predicate, advice string) publi
 	}
 }
 
+// downNodes reports a failure for as long as it has a straggler, even if the node has returned, retired or been
+// removed. The topology does not list locks, so nothing else shows that their next holders wait.
 func downNodes(t *topology.Topology) (problems []public.Problem) {
 	const ifRunning = "; if it runs, it is cut off or too slow to hold a lease"
 	retired := t.RetiredNodes()
+	hasStraggler := make(map[string]bool)
 	for _, s := range t.Stragglers {
-		delete(retired, s.Node) // It may still hold locks, so their next holders wait.
+		if n := t.Node(s.Node); !hasStraggler[s.Node] && (n == nil || n.State == topology.NodeActive) {
+			problems = append(problems, degradedNode(public.ProblemNodeDown, s.Node,
+				"went silent, and any jobs and locks that it had then have not passed on yet",
+				"wait for up to that node's Failover.RideThrough"))
+		}
+		hasStraggler[s.Node] = true
 	}
 	for _, n := range t.Nodes {
 		switch {
-		case retired[n.ID]:
+		case retired[n.ID] && !hasStraggler[n.ID]:
 			problems = append(problems, warning(public.ProblemNodeRetired, n.ID,
 				n.ID+" is down, and holds nothing", "start it, unless it was meant to go"+ifRunning)...)
 		case n.State != topology.NodeActive:
