@@ -70,6 +70,7 @@ func (c *Cluster[A]) reachable() map[string]*clusterkit.ClusterKit {
 // WaitHealthy waits until the cluster has settled: the nodes are ready and have the same topology, every
 // partition has a primary, the replicas are in sync, and no move remains. Nodes that are stopped or on the
 // smaller side of a network partition must be marked as down instead, so WaitHealthy also waits for a failover.
+// If a silent node has returned or was removed, it waits until that node's jobs and locks may pass on.
 //
 // It calls t.Fatal after two minutes, as when the cluster has no quorum.
 func (c *Cluster[A]) WaitHealthy() {
@@ -114,6 +115,12 @@ func (c *Cluster[A]) checkHealth(ctx context.Context) error {
 	for id, node := range nodes {
 		if err := node.WaitReady(expired); err != nil {
 			return fmt.Errorf("%s is not ready: %w", id, err)
+		}
+		for _, p := range node.Health().Problems {
+			hasReturnedOrLeft := nodes[p.Subject.Node] != nil || t.Node(p.Subject.Node) == nil
+			if p.Kind == topology.ProblemNodeDown && hasReturnedOrLeft {
+				return errors.New(p.Message)
+			}
 		}
 	}
 	return nil

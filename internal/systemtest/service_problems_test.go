@@ -139,7 +139,7 @@ func TestHealth_ShowsWhatNoNodeServes(t *testing.T) {
 }
 
 // Without crash links, nothing proves that the first process of node 1 has exited. The second one is in sync long
-// before the ride-through ends, so nothing but the waiting job is wrong.
+// before the ride-through ends, so only the waiting job and its cause remain.
 func TestHealth_ShowsJobsThatWaitForAFormerOwner(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		c := newOwnerCluster(t, 4, func(ck *clusterkit.ClusterKit) {
@@ -155,7 +155,7 @@ func TestHealth_ShowsJobsThatWaitForAFormerOwner(t *testing.T) {
 		time.Sleep(time.Second)
 		c.Restart(1)
 		time.Sleep(15 * time.Second)
-		c.wantProblems("until it has certainly ended on node-1")
+		c.wantProblems("node-1 went silent", "until it has certainly ended on node-1")
 		time.Sleep(6 * time.Second)
 		c.wantProblems()
 	})

@@ -215,7 +215,10 @@ func (e evidence) whyOutOfSync(r *topology.Replica) *public.Problem {
 
 // outage returns the problem which says that a node or its store is down.
 func (e evidence) outage(node string) *public.Problem {
-	return cmp.Or(e.down(node), e.suspension(node, storeDown))
+	if n := e.Node(node); n != nil && n.State == topology.NodeActive { // Its straggler delays no replica.
+		return e.suspension(node, storeDown)
+	}
+	return e.down(node)
 }
 
 func (e evidence) down(node string) *public.Problem {

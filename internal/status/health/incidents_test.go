@@ -78,6 +78,10 @@ var incidentCases = []struct {
 		stopStore(c.b)
 		c.follower.State = topology.ReplicaOut
 	}},
+	{"a dead store on a node that has returned", "node_down@b 1:suspended@b! 1>under_replicated", func(c *cluster) {
+		stopStore(c.b)
+		c.follower.State, c.Stragglers = topology.ReplicaOut, []topology.Straggler{{Node: "b"}}
+	}},
 	{"a dead store that writes need", "1>replication_failing@a! 1:suspended@b!", func(c *cluster) {
 		stopStore(c.b)
 		c.a.Problems = []topology.ServiceProblem{{Kind: public.ProblemReplicationFailing, Node: "a", Peer: "b"}}
