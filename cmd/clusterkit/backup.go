@@ -74,7 +74,7 @@ func (c *backupCmd) Run(e *env) error {
 func (c *backupCmd) export(ctx context.Context, cursor string) (page exportPage, err error) {
 	err = c.post(ctx, "backup/export", map[string]string{"from": cursor}, &page)
 	// A node waits for a partition for longer than the command waits for the node, so no response gives that cause.
-	if _, responded := errors.AsType[*apiError](err); err != nil && !responded && ctx.Err() == nil {
+	if _, isUnreachable := errors.AsType[*unreachableError](err); isUnreachable && ctx.Err() == nil {
 		err = fmt.Errorf("no node has completed the export: "+
 			`check "clusterkit status" for an offline partition or a lost quorum; the last attempt: %w`, err)
 	}
