@@ -165,9 +165,9 @@ func (l *Loop) reconcile(ctx context.Context) time.Duration {
 			l.confirmApplied(ctx, t)
 		}
 		if len(out.Commands) == 0 {
-			if out.Wait > 0 {
+			if 0 < out.Wait && out.Wait < pollInterval {
 				// The extra millisecond ensures that the deadline has passed when the loop wakes.
-				return min(pollInterval, out.Wait+time.Millisecond)
+				return out.Wait + time.Millisecond
 			}
 			return pollInterval
 		}

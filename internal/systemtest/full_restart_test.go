@@ -1,6 +1,7 @@
 package systemtest
 
 import (
+	"context"
 	"math"
 	"testing"
 	"time"
@@ -77,16 +78,23 @@ func runFullRestart(t *testing.T, name string, set func(node int, o *timings)) {
 				wantNoError(t, c.Node(0).Admin().Configure(t.Context(), shared.settings))
 			}
 			time.Sleep(15 * time.Second) // The nodes become voters.
+			const limit = 10 * time.Second
 			restart := func(cause string, stop func()) {
 				wantNoError(t, c.App(0).Set(t.Context(), "key", cause))
 				stop()
 				began := time.Now()
 				c.Restart(0, 1, 2)
-				c.WaitHealthy()
-				if got, err := c.App(1).Get(t.Context(), "key"); err != nil || got != cause {
+				ctx, cancel := context.WithTimeout(t.Context(), limit)
+				defer cancel()
+				for _, i := range c.Running() {
+					wantNoError(t, c.Node(i).WaitReady(ctx))
+				}
+				if got, err := c.App(1).Get(ctx, "key"); err != nil || got != cause {
 					t.Errorf("got %q and %v after %s", got, err, cause)
 				}
-				if took := time.Since(began); took > 10*time.Second {
+				wantNoError(t, c.App(2).Set(ctx, "other key", cause))
+				c.WaitHealthy() // Unlike tables, the locks of the old processes wait for the ride-through.
+				if took := time.Since(began); took > limit+max(shared.Failover.RideThrough, 0) {
 					t.Errorf("the cluster took %v to return after %s", took, cause)
 				}
 			}
