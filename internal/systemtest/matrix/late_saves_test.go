@@ -110,4 +110,11 @@ func checkLateSaves(w *world) {
 	if w.isPlanned && len(staleLoads) > 0 {
 		w.fatalf("a planned event has lost unsaved changes: %s", staleLoads[0])
 	}
+	if !w.isPlanned {
+		// The cluster can settle while a job that the failure has canceled is still saving. This event has lost its
+		// keys, so they must not count against the next one.
+		w.lateSaves.locked(func() {
+			maps.DeleteFunc(w.lateSaves.unsaved, func(job *saver, _ []string) bool { return job.isCanceled })
+		})
+	}
 }
