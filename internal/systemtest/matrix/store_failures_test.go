@@ -73,15 +73,16 @@ func storeDown(w *world) {
 
 // storeDownUnreported has a program without a probe. The other primaries notice that the node misses their writes.
 func storeDownUnreported(w *world) {
-	// After an earlier suspension, one node may still lead everything. No other primary could then notice its store.
+	// After an earlier suspension, a node may still lead nothing. Too few other primaries would then notice the store.
 	w.await("the primary roles are spread", settleLimit, func() error {
-		partitions := w.topology().Partitions
-		for _, p := range partitions {
-			if p.Primary != partitions[0].Primary {
-				return w.checkSettled()
-			}
+		primaries := make(map[string]bool)
+		for _, p := range w.topology().Partitions {
+			primaries[p.Primary] = true
 		}
-		return errors.New("one node leads all partitions")
+		if len(primaries) < w.size {
+			return errors.New("a node leads no partition")
+		}
+		return w.checkSettled()
 	})
 	node := w.replicasOfAPartition()[0]
 	w.begin("the store of %s stops", nodeID(node))
