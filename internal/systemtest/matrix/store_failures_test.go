@@ -73,16 +73,36 @@ func storeDown(w *world) {
 
 // storeDownUnreported has a program without a probe. The other primaries notice that the node misses their writes.
 func storeDownUnreported(w *world) {
-	// After an earlier suspension, a node may still lead nothing. Too few other primaries would then notice the store.
-	w.await("the primary roles are spread", settleLimit, func() error {
+	w.awaitPrimariesEverywhere()
+	stopStoreUnreported(w)
+}
+
+// awaitPrimariesEverywhere outlasts a suspension from an earlier event of a sequence. A node that leads nothing cannot
+// confirm that a store misses writes.
+func (w *world) awaitPrimariesEverywhere() {
+	w.t.Helper()
+	w.await("every node leads a partition", settleLimit, func() error {
 		primaries := make(map[string]bool)
 		for _, p := range w.topology().Partitions {
 			primaries[p.Primary] = true
 		}
 		if len(primaries) < w.size {
-			return errors.New("a node leads no partition")
+			return errors.New("a node leads nothing")
 		}
-		return w.checkSettled()
+		return nil
+	})
+}
+
+func stopStoreUnreported(w *world) {
+	// After an earlier suspension, one node may still lead everything. No other primary could then notice its store.
+	w.await("the primary roles are spread", settleLimit, func() error {
+		partitions := w.topology().Partitions
+		for _, p := range partitions {
+			if p.Primary != partitions[0].Primary {
+				return w.checkSettled()
+			}
+		}
+		return errors.New("one node leads all partitions")
 	})
 	node := w.replicasOfAPartition()[0]
 	w.begin("the store of %s stops", nodeID(node))
@@ -96,8 +116,9 @@ func storeDownUnreported(w *world) {
 // nextStoreDown stops a store while another node still lacks its roles. The word of the only other primary is not
 // enough for a suspension, so the roles must spread first.
 func nextStoreDown(w *world) {
+	w.awaitPrimariesEverywhere()
 	storeDown(w)
-	storeDownUnreported(w)
+	stopStoreUnreported(w)
 }
 
 // storeStaysDown has no writes to miss, so only the report tells the cluster that the replicas are useless.
