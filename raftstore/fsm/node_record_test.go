@@ -52,3 +52,26 @@ func setNonZero(v reflect.Value) {
 		v.Set(reflect.ValueOf(7).Convert(v.Type()))
 	}
 }
+
+// A cluster shows a fault in this rule only in some orders of its goroutines, so it needs a test of its own.
+func TestRegisterNode_MakesANewcomerOfANodeThatRestartsWithoutData(t *testing.T) {
+	t.Parallel()
+	for _, tc := range []struct {
+		name      string
+		restarted topology.Node
+		want      bool
+	}{
+		{"with its data", topology.Node{}, false},
+		{"volatile", topology.Node{Storage: topology.StorageVolatile}, true},
+		{"with an emptied store", topology.Node{StoreGeneration: 1}, true},
+	} {
+		// A third replica would be a spare copy, which ends the mark immediately.
+		c := newCheckedCluster(t, topology.Config{PartitionCount: 1, ReplicationFactor: 2}, 2)
+		n := tc.restarted
+		n.ID, n.UUID, n.Incarnation = "n1", "n1", 2
+		c.apply(RegisterNode{Node: n})
+		if got := c.topo.Node("n1").Newcomer; got != tc.want {
+			t.Errorf("%s: Newcomer is %t, want %t", tc.name, got, tc.want)
+		}
+	}
+}
