@@ -76,8 +76,9 @@ func (c *ClusterKit) Token(p *Partition) (FencingToken, error) {
 // It calls send concurrently for each node of GetReplicas. Send returns nil once that node has stored
 // the change. Replicate marks a node out of sync if send fails or panics, or if the node is lastingly
 // slower than the others; see Options.SlowStoreThreshold. It returns nil when every replica that could
-// become the primary has the change, and they are at least Settings.MinInSyncReplicas. Validate the change
-// first, because a follower that rejects it has to copy the whole partition.
+// become the primary has the change, and they are at least Settings.MinInSyncReplicas. If too few have it,
+// the write fails and the followers stay in sync. Validate the change first, because a follower that
+// rejects it has to copy the whole partition.
 //
 // Canceling ctx does not stop the change between two replicas. Each send has five seconds, or until the
 // deadline of ctx if that is later, and may set a shorter timeout itself. Replicate cancels a send that

@@ -102,8 +102,8 @@ func TestReplicate_Outcomes(t *testing.T) {
 		"one panics":            {fast, func(context.Context) error { panic("a bug") }, nil, 2, 0},
 		"one hangs":             {fast, hangs, nil, 2, 3 * time.Second},
 		"the last one is slow":  {refuses, takes(4 * time.Second), nil, 2, 4 * time.Second},
-		"both refuse":           {refuses, refuses, clusterkit.ErrUnknown, 2, 0},
-		"both hang":             {hangs, hangs, clusterkit.ErrUnknown, 2, 5 * time.Second},
+		"both refuse":           {refuses, refuses, clusterkit.ErrUnknown, 3, 0},
+		"both hang":             {hangs, hangs, clusterkit.ErrUnknown, 3, 5 * time.Second},
 	} {
 		t.Run(name, func(t *testing.T) {
 			bubble.Test(t, func(t *testing.T) {
@@ -204,8 +204,8 @@ func TestReplicate_HealthShowsRefusedMarks(t *testing.T) {
 	})
 }
 
-// A firewall drops the sends of one node, but its followers can still fetch copies from it. Each is in-sync again long
-// before the next send times out, so the topology hardly ever shows the fault.
+// A firewall drops the sends of one node, but its followers can still fetch copies from it. They stay in-sync, so the
+// topology does not show the fault.
 func TestReplicate_FastCopiesDoNotHideAnIsolatedPrimary(t *testing.T) {
 	for _, writers := range []int{1, 4} {
 		t.Run(fmt.Sprint(writers, " writers"), func(t *testing.T) {
@@ -244,6 +244,27 @@ func TestReplicate_OneTimeoutSuspendsNoNode(t *testing.T) {
 		time.Sleep(20 * time.Second) // A suspension would be in force by now.
 		if problems := c.primary.Health().Problems; len(problems) > 0 {
 			t.Errorf("got the problems %+v, want none", problems)
+		}
+	})
+}
+
+func TestReplicate_HealthShowsOneFailedWrite(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		c := newOnePartition(t)
+		before := c.primary.Snapshot().Partitions[0]
+		wantOnlyOutcome(t, c.write(t.Context(), refuses, refuses), clusterkit.ErrUnknown)
+		must(t, c.write(t.Context(), takes(0), takes(0)))
+		for _, wait := range []time.Duration{2 * time.Second, 12 * time.Second} {
+			time.Sleep(wait)
+			health := c.Node(c.followers[0]).Health()
+			if len(health.Find(topology.ProblemWritesFailed)) != 1 || health.Status != topology.Degraded {
+				t.Errorf("got the health %+v, want it degraded by one failed write", health)
+			}
+		}
+		time.Sleep(3 * time.Second)
+		after := c.primary.Snapshot().Partitions[0]
+		if health := c.primary.Health(); len(health.Problems) > 0 || after.Epoch != before.Epoch || after.InSync() != 3 {
+			t.Errorf("got %+v and the health %+v, want no trace of the write", after, health)
 		}
 	})
 }

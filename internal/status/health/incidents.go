@@ -127,7 +127,7 @@ func (e evidence) causesOf(p *public.Problem) []*public.Problem {
 		cause = e.suspension(node, missesWrites...)
 	case public.ProblemDisconnected, public.ProblemForwardsFailing:
 		cause = e.suspension(peer, topology.SuspendedUnreachable)
-	case public.ProblemReplicationFailing:
+	case public.ProblemReplicationFailing, public.ProblemWritesFailed:
 		cause = cmp.Or(e.outage(peer), e.suspension(node, topology.SuspendedIsolated))
 	case public.ProblemSuspended:
 		cause = e.problems[problemKey{failingWork[e.Node(node).Suspension.Reason], node, name}]
