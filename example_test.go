@@ -725,6 +725,28 @@ func ExampleClusterKit_Replicate() {
 	// acknowledged: true
 }
 
+func ExampleClusterKit_DeclareStoreUsesWrite() {
+	ck, stop := newExampleNode()
+	defer stop()
+	ck.OnTransition(func(context.Context, clusterkit.Transition) error { return nil }) // It copies for RoleLearner.
+	ck.DeclareStoreUsesWrite()
+	if err := ck.Start(); err != nil {
+		log.Fatal(err)
+	}
+	if err := ck.WaitReady(context.Background()); err != nil {
+		log.Fatal(err)
+	}
+	// Every change of the store must now look like this one. IsPrimary would not check the minimum of replicas.
+	err := ck.Write(context.Background(), "color", func(context.Context, clusterkit.FencingToken) error {
+		fmt.Println("store and replicate")
+		return nil
+	})
+	fmt.Println("acknowledged:", err == nil)
+	// Output:
+	// store and replicate
+	// acknowledged: true
+}
+
 func ExampleClusterKit_Read() {
 	ck, stop := newExampleNode()
 	defer stop()

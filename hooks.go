@@ -91,9 +91,9 @@ func (c *ClusterKit) OnSplit(f func(ctx context.Context, s Split) error) {
 // usually two. It then waits 2 s for those that are still down, and 30 s for the function.
 //
 // A node calls the function for each of its replicas whose partition has no primary, or has elected
-// one while the node was down. The function may block on disk reads. Register it before Start. A later
-// registration replaces an earlier one. If the function panics, the node logs that and calls it again.
-// Like OnPartitionChange, it excludes StorageNone.
+// one while the node was down, or may save a copy; see DeclareStoreUsesWrite. The function may block on
+// disk reads. Register it before Start. A later registration replaces an earlier one. If the function
+// panics, the node logs that and calls it again. Like OnPartitionChange, it excludes StorageNone.
 //
 // Start returns ErrInvalid if the program also has tables or locks, which report their own positions.
 func (c *ClusterKit) OnPosition(f func(partition int) (epoch, sequence uint64)) {
@@ -130,7 +130,7 @@ func (c *ClusterKit) OnEvent(f func(topology.Event)) {
 //	             wait for a store that is reported as down, or whose hook keeps failing.
 //	RoleLeaving  Keep the data. Another node has replaced this one, but not all nodes know yet.
 //	RoleOut      Keep the data, and do not act as the primary. The replica may lack writes, and gets
-//	             none. RoleLearner follows when it is the replica's turn to copy.
+//	             none. RoleLearner follows when it is the replica's turn to copy, if it needs one.
 //	RoleNone     Delete the data.
 type Transition struct {
 	// PartitionID is "partition-" followed by Partition.

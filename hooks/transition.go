@@ -175,7 +175,7 @@ func filterCopies(p *topology.Partition, self string, include func(nodeID string
 	var out []copyID
 	for _, r := range p.Replicas {
 		isComplete := r.State == topology.ReplicaInSync || r.State == topology.ReplicaLagging // Only tables can lag.
-		if r.Node != self && (isComplete || (r.State == topology.ReplicaLearner && include(r.Node))) {
+		if r.Node != self && !r.Readmitted && (isComplete || (r.State == topology.ReplicaLearner && include(r.Node))) {
 			out = append(out, copyID{node: r.Node, session: r.Session})
 		}
 	}

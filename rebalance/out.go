@@ -185,6 +185,9 @@ func dueCopies(in *Input, out *Output) (due []waitingCopy) {
 		if isHeld || !t.Node(node).CanServe() || !t.Node(p.Primary).CanServe() {
 			continue
 		}
+		if r.UpToDate && t.Node(node).HasOwnStore() && !in.hasHeldFor(f, positionTimeout, out) {
+			continue // OnPosition may show that it needs no copy.
+		}
 		b, hasFailed := backoffs[backoffKeyOf(f, r)]
 		if !hasFailed || in.hasReached(b.end(), out) || (isUrgent && in.hasHeldFor(f, urgentCopyPause, out)) {
 			isProbe := r.Missed && b.earlier > 0 && !in.hasReached(b.end()+probePeriod, out)

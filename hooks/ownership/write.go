@@ -9,6 +9,7 @@ import (
 	"github.com/skshohagmiah/clusterkit/hooks/revocation"
 	"github.com/skshohagmiah/clusterkit/internal/outcome"
 	"github.com/skshohagmiah/clusterkit/internal/topology"
+	"github.com/skshohagmiah/clusterkit/raftstore/fsm"
 	public "github.com/skshohagmiah/clusterkit/topology"
 )
 
@@ -65,7 +66,7 @@ func (m *Manager) tryWrite(
 	err = write(writeCtx, Token{PartitionID: p.ID, Partition: p.Index, Epoch: p.Epoch})
 	if err == nil {
 		m.awaitEndOfGap(ctx)
-		err = m.view.Load().checkMinimum(ctx, partition) // A follower may have failed before it had the write.
+		err = m.confirmReplicas(ctx, p)
 	}
 
 	after := m.view.Load()
@@ -78,6 +79,30 @@ func (m *Manager) tryWrite(
 		err = partialWriteError(err)
 	}
 	return true, err
+}
+
+// confirmReplicas returns nil if each replica that may be in-sync without a copy has a write that has just ended.
+// before is the partition at the start of that write.
+//
+// Suppose that node-2 fails before it has the write, and leaves the partition below its minimum. The write must fail
+// then, even if node-2 has returned since: it is readmitted because no write has succeeded without it.
+func (m *Manager) confirmReplicas(ctx context.Context, before *topology.Partition) error {
+	v := m.view.Load()
+	if err := v.checkMinimum(ctx, before.Index); err != nil {
+		return err
+	}
+	for _, r := range v.topology.Partitions[before.Index].Replicas {
+		if r.Readmitted && r.Session > before.Version {
+			return fmt.Errorf("%w: %s was out during the write: retry the write", topology.ErrUnknown, r.Node)
+		}
+		if r.UpToDate && v.topology.Node(r.Node).HasOwnStore() { // Only a promotion writes below the minimum.
+			mark := fsm.MarkReplica{Partition: before.Index, Epoch: before.Epoch, Node: r.Node, Session: r.Session}
+			if err := m.config.Commit(ctx, mark); err != nil {
+				return err
+			}
+		}
+	}
+	return nil
 }
 
 // checkMinimum returns topology.ErrUnavailable if a partition has too few in-sync replicas to accept a write.

@@ -237,6 +237,7 @@ func (n *Node) stopOnRequest(ctx context.Context) error {
 			return ErrLeft
 		}
 		n.stopMachines()
+		n.recordGracefulStop()
 	}
 	n.terminate(ErrStopped)
 	return nil

@@ -26,6 +26,13 @@ type onePartition struct {
 }
 
 func newOnePartition(t *testing.T, options ...clustertest.Option) *onePartition {
+	return newDeclaredPartition(t, func(*clusterkit.ClusterKit) {}, options...)
+}
+
+// newDeclaredPartition is like newOnePartition, and calls declare before each start of a node.
+func newDeclaredPartition(
+	t *testing.T, declare func(*clusterkit.ClusterKit), options ...clustertest.Option,
+) *onePartition {
 	c, formed := new(onePartition), time.Now().Add(15*time.Second)
 	c.copyTime.Store(int64(time.Minute))
 	setup := func(ck *clusterkit.ClusterKit) *clusterkit.ClusterKit {
@@ -35,6 +42,7 @@ func newOnePartition(t *testing.T, options ...clustertest.Option) *onePartition 
 			}
 			return nil
 		})
+		declare(ck)
 		return ck
 	}
 	options = append(options, func(_ int, o *clusterkit.Options) { o.Config.PartitionCount = 1 })

@@ -81,6 +81,7 @@ func (t *Topology) Election(p *Partition) (e Election, comparesPositions bool) {
 	for _, r := range p.Replicas {
 		n := t.Node(r.Node)
 		comparesPositions = comparesPositions || n.ReportsPositions
+		r.UpToDate = r.UpToDate && !n.HasOwnStore() // Its position need not have the epoch that canStandIn checks.
 		if !n.CanServe() {
 			if n.State == NodeActive {
 				r.ClearPositions() // OnPosition could not ask the store, so zeros do not mean that it is empty.
@@ -174,17 +175,19 @@ func (p *Partition) isOutdated(r *Replica) bool {
 	})
 }
 
-// NeedsPosition reports whether p waits for the node to report a position: because p is offline and has a replica on
-// the node, or because the node has missed an election. It assumes that the node is active and reports positions.
+// NeedsPosition reports whether p waits for the node to report a position: to compare it, or because the node has
+// missed an election. It assumes that the node is active and reports positions.
 func (p *Partition) NeedsPosition(nodeID string) bool {
-	if p.Absentee(nodeID) != nil {
-		return true
-	}
-	if p.Primary != "" {
-		return false
-	}
 	r := p.Replica(nodeID)
-	return r != nil && !r.Position.Known
+	return p.Absentee(nodeID) != nil || (r != nil && !r.Position.Known && p.ComparesPositionOf(nodeID))
+}
+
+// ComparesPositionOf reports whether the position of the node's replica matters. An offline partition compares all.
+// Otherwise a replica that is up to date but unverified is compared with the primary.
+func (p *Partition) ComparesPositionOf(nodeID string) bool {
+	return p.Primary == "" || slices.ContainsFunc(p.Replicas, func(r Replica) bool {
+		return r.UpToDate && r.Unverified && (nodeID == r.Node || nodeID == p.Primary)
+	})
 }
 
 // Absentee is a replica that did not take part in an election, so it may be newer than the winner.

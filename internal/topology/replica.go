@@ -11,7 +11,8 @@ import "errors"
 // again. Damage does not change State by itself, because a damaged replica still stores new writes.
 //
 // A table catches up from the log, which is cheap. A program's own store has to copy the whole partition, so package
-// fsm takes such a learner out until the planner starts its copy. A replica that is out receives nothing.
+// fsm takes such a learner out until the planner starts its copy. A replica that is out receives nothing. If it has
+// missed nothing either, it is readmitted to the in-sync set without a copy; see fsm/readmit.go.
 //
 //	                 TakenOut            CaughtUp            Replaced
 //	    out ◀───────────────── learner ───────────▶ in_sync ──────────▶ leaving
@@ -61,7 +62,7 @@ type Replica struct {
 	// set while the copy is retried, until the replica has a complete copy, or its node or its store returns.
 	Problem string `json:",omitempty"`
 
-	// The next six fields are not states. They are independent observations about a replica that is not in-sync, and
+	// The next eight fields are not states. They are independent observations about a replica, and
 	// each serves another decision. Package fsm sets them, and Next clears them when they no longer apply.
 
 	// Missed reports whether the replica missed a write, so that the primary removed it from the in-sync set.
@@ -83,9 +84,13 @@ type Replica struct {
 	// UpToDate reports whether the replica should still have every acknowledged write: since it left the
 	// in-sync set, the partition has had too few in-sync replicas to accept one. KIP-966 calls it an eligible leader.
 	UpToDate bool `json:",omitempty"`
+	// Unverified reports whether an own store has restarted, and nothing shows yet that it has kept its last writes.
+	Unverified bool `json:",omitempty"`
+	// Readmitted reports whether the replica has become in-sync without a copy, at the start of its session.
+	Readmitted bool `json:",omitempty"`
 
 	// Position is the replica's last write, and Committed is the last write that its tables know to be committed.
-	// The node reports them while the partition is offline; see [Election]. Otherwise they are unknown.
+	// They are unknown unless [Partition.ComparesPositionOf] the replica.
 	Position, Committed Position `json:",omitzero"`
 }
 

@@ -20,12 +20,16 @@ const (
 	EventReplaced
 	// EventElected makes the winner of an election in-sync, whatever it was before.
 	EventElected
+	// EventReadmitted makes a replica that is out in-sync, in a new session, because it has missed no write.
+	EventReadmitted
 
 	// EventInterrupted voids the acknowledgements in flight, for example because the replica's node has failed.
 	// An in-sync replica stays in-sync: it misses nothing until another replica accepts a write.
 	EventInterrupted
 	// EventNodeReturned means that the replica's node has registered again, with its data.
 	EventNodeReturned
+	// EventNodeReturnedUnverified is EventNodeReturned for an own store that may have lost its last writes.
+	EventNodeReturnedUnverified
 	// EventNodeReturnedEmpty means that the replica's node has registered again, and was or is volatile.
 	EventNodeReturnedEmpty
 	// EventStoreEmptied means that the replica's node has registered again without the data of the application's own
@@ -49,13 +53,15 @@ func (r *Replica) Allows(event ReplicaEvent) bool {
 		return r.CatchingUp()
 	case EventCopyStarted:
 		return r.State == ReplicaOut
+	case EventReadmitted:
+		return r.State == ReplicaOut && r.UpToDate
 	case EventTargetEvicted:
 		return r.State == ReplicaLearner
 	case EventEvicted, EventTakenOut:
 		return r.TakesWrites()
 	case EventReplaced:
 		return r.State != ReplicaLeaving
-	case EventNodeReturned, EventNodeReturnedEmpty, EventStoreEmptied:
+	case EventNodeReturned, EventNodeReturnedUnverified, EventNodeReturnedEmpty, EventStoreEmptied:
 		return r.State != ReplicaLagging // The failure of its node has made it a learner.
 	case EventDamageFound:
 		return !r.HasBadData()
@@ -99,10 +105,18 @@ func (r Replica) Next(event ReplicaEvent, index uint64) (Replica, bool) {
 			r.restart(index)
 			r.enter(ReplicaInSync)
 		}
+		r.Unverified = false
+	case EventReadmitted:
+		r.restart(index)
+		r.enter(ReplicaInSync)
+		r.Readmitted = true
 	case EventInterrupted:
 		r.interrupt(index)
 	case EventNodeReturned:
 		r.rejoin(index)
+	case EventNodeReturnedUnverified:
+		r.rejoin(index)
+		r.Unverified = true
 	case EventNodeReturnedEmpty:
 		r.Integrity = r.Integrity.withoutDamage()
 		r.rejoinEmpty(index)
@@ -127,13 +141,13 @@ func (r Replica) Next(event ReplicaEvent, index uint64) (Replica, bool) {
 
 // enter sets the state, and clears what cannot be true in it.
 func (r *Replica) enter(state ReplicaState) {
-	r.State, r.HookReturned = state, false
+	r.State, r.HookReturned, r.Readmitted = state, false, false
 	if state == ReplicaInSync || state == ReplicaLagging { // The copy is complete.
 		r.Integrity, r.Partial, r.Problem = r.Integrity.afterCopy(), false, ""
 		r.Emptied = false
 	}
 	if state == ReplicaInSync {
-		r.Missed, r.UpToDate = false, false
+		r.Missed, r.UpToDate, r.Unverified = false, false, false
 	} else if r.Discarding() {
 		r.Integrity = IntegrityDamaged
 	}

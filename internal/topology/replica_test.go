@@ -34,23 +34,25 @@ func TestReplica_NextState(t *testing.T) {
 	// "-" means that the event is rejected, and "*" that the replica gets a new session.
 	states := []ReplicaState{ReplicaLearner, ReplicaInSync, ReplicaLagging, ReplicaLeaving, ReplicaOut}
 	for event, row := range map[ReplicaEvent]string{
-		EventCaughtUp:          "in_sync   -         in_sync   -         -",
-		EventTakenOut:          "out*      out*      out*      -         -",
-		EventCopyStarted:       "-         -         -         -         learner*",
-		EventEvicted:           "lagging   lagging   lagging   -         -",
-		EventTargetEvicted:     "learner   -         -         -         -",
-		EventRestarted:         "learner*  learner*  learner*  learner*  learner*",
-		EventReplaced:          "leaving*  leaving*  leaving*  -         leaving*",
-		EventElected:           "in_sync*  in_sync   in_sync*  in_sync*  in_sync*",
-		EventInterrupted:       "learner*  in_sync   learner*  leaving*  out*",
-		EventNodeReturned:      "learner*  in_sync   -         leaving*  learner*",
-		EventNodeReturnedEmpty: "learner*  learner*  -         leaving*  learner*",
-		EventStoreEmptied:      "learner*  learner*  -         leaving*  learner*",
-		EventDamageFound:       "learner   in_sync   lagging   leaving   out",
-		EventStoreReplaced:     "learner*  learner*  learner*  learner*  learner*",
+		EventCaughtUp:               "in_sync   -         in_sync   -         -",
+		EventTakenOut:               "out*      out*      out*      -         -",
+		EventCopyStarted:            "-         -         -         -         learner*",
+		EventEvicted:                "lagging   lagging   lagging   -         -",
+		EventTargetEvicted:          "learner   -         -         -         -",
+		EventRestarted:              "learner*  learner*  learner*  learner*  learner*",
+		EventReplaced:               "leaving*  leaving*  leaving*  -         leaving*",
+		EventElected:                "in_sync*  in_sync   in_sync*  in_sync*  in_sync*",
+		EventInterrupted:            "learner*  in_sync   learner*  leaving*  out*",
+		EventNodeReturned:           "learner*  in_sync   -         leaving*  learner*",
+		EventNodeReturnedUnverified: "learner*  in_sync   -         leaving*  learner*",
+		EventReadmitted:             "-         -         -         -         in_sync*",
+		EventNodeReturnedEmpty:      "learner*  learner*  -         leaving*  learner*",
+		EventStoreEmptied:           "learner*  learner*  -         leaving*  learner*",
+		EventDamageFound:            "learner   in_sync   lagging   leaving   out",
+		EventStoreReplaced:          "learner*  learner*  learner*  learner*  learner*",
 	} {
 		for i, want := range strings.Fields(row) {
-			r, ok := Replica{State: states[i], Session: 1}.Next(event, 2)
+			r, ok := Replica{State: states[i], Session: 1, UpToDate: states[i] != ReplicaInSync}.Next(event, 2)
 			got := r.State.String() + strings.Repeat("*", int(r.Session)-1)
 			if !ok {
 				got = "-"

@@ -115,6 +115,10 @@ func (d *draft) completePartitions() {
 			d.demoteDamagedReplicas(i)
 			d.markPartialCopies(i)
 			d.markUpToDateReplicas(i, hasTables)
+			if d.readmitReplicas(i) {
+				d.markUpToDateReplicas(i, hasTables) // The others miss writes from now on, if those have resumed.
+			}
+			d.forgetComparedPositions(i)
 		}
 	}
 }

@@ -232,6 +232,12 @@ func (c MarkReplica) apply(d *draft) Outcome {
 		r.Missed = r.Missed || (!c.Transient && !r.Damaged())
 		d.cancelMoveIfInvalid(p)
 		return changed()
+	case !c.InSync && r.State == topology.ReplicaOut && d.hasOwnStore(*r):
+		if !r.UpToDate {
+			return unchanged("the replica is already out")
+		}
+		d.mutablePartition(c.Partition).Replica(c.Node).UpToDate = false
+		return changed()
 	}
 	return conflict("the replica is " + r.State.String())
 }

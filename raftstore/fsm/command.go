@@ -82,6 +82,9 @@ type RegisterNode struct {
 	// Bootstraps is true if the node would bootstrap a cluster with an empty DataDir. The node then becomes
 	// Topology.BootstrapNode.
 	Bootstraps bool `json:",omitempty"`
+	// StoppedIncarnation is the last process of the data directory that has stopped gracefully, or 0. The cluster
+	// cannot know that itself, because the last nodes of a cluster stop without a quorum.
+	StoppedIncarnation uint64 `json:",omitempty"`
 	// Tables is sorted by name, and must pass CheckTables. Node.Tables has the same names.
 	Tables []TableDeclaration `json:",omitempty"`
 }

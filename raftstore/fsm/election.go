@@ -66,9 +66,11 @@ func (c ReportPositions) apply(d *draft) Outcome {
 		if absentee := p.Absentee(c.Node); absentee != nil {
 			d.examineAbsentee(p, *absentee, report)
 		}
-		if r := p.Replica(c.Node); r != nil && p.Primary == "" {
+		if r := p.Replica(c.Node); r != nil && p.ComparesPositionOf(c.Node) {
 			r.Position = report.Last
 			r.Committed = report.Committed
+		}
+		if p.Replica(c.Node) != nil && p.Primary == "" {
 			d.tryBringOnline(p, onlineOptions{})
 			d.cancelMoveIfInvalid(p)
 		}
@@ -195,6 +197,9 @@ func (d *draft) resume(p *topology.Partition, winner *topology.Replica) {
 	}
 
 	d.restartCopies(p, func(r topology.Replica) bool { return r.Node != winner.Node && r.TakesWrites() })
+	for i, r := range p.Replicas { // A replica that has kept a write which the winner has lost must copy too.
+		p.Replicas[i].Unverified = r.Unverified || winner.Unverified
+	}
 	d.advanceReplica(winner, topology.EventElected)
 	removeAbsentee(p, winner.Node)
 	p.Lost = false
@@ -323,43 +328,13 @@ func MayHavePartialCopies(n *topology.Node) bool {
 	return n.ReportsPositions && !n.HasTables
 }
 
-// markUpToDateReplicas maintains Replica.UpToDate for partition i.
-func (d *draft) markUpToDateReplicas(i int, hasTables bool) {
-	p := d.next.Partitions[i]
-	refusesWrites := hasTables && p.InSync() < d.next.MinInSyncReplicas(p)
-	wasInSync := func(nodeID string) bool {
-		if i >= len(d.base.Partitions) {
-			return false
-		}
-		before := d.base.Partitions[i].Replica(nodeID)
-		return before != nil && before.State == topology.ReplicaInSync
-	}
-	for k, r := range p.Replicas {
-		upToDate := refusesWrites && r.State != topology.ReplicaInSync && (r.UpToDate || wasInSync(r.Node))
-		upToDate = upToDate && !d.hasFoundRollback(r.Node) && !slices.ContainsFunc(p.Replicas, d.hasOwnStore)
-		if r.UpToDate != upToDate {
-			d.mutablePartition(i).Replicas[k].UpToDate = upToDate
-		}
-	}
-}
-
-// hasFoundRollback reports whether this entry has found that the node's disk lacks acknowledged writes.
-func (d *draft) hasFoundRollback(nodeID string) bool {
-	before := d.base.Node(nodeID)
-	return before != nil && d.next.Node(nodeID).Rollbacks > before.Rollbacks
-}
-
-// hasOwnStore reports whether r has data besides tables. A program can change that data without Write, and so
-// without the minimum of in-sync replicas.
-func (d *draft) hasOwnStore(r topology.Replica) bool { return d.next.Node(r.Node).HasOwnStore() }
-
 // checkElection verifies the invariants of positions, and that a partition without a primary has a reason to wait.
 func checkElection(t *topology.Topology, p *topology.Partition, report reportFunc) {
 	for _, r := range p.Replicas {
 		if t.Node(r.Node) == nil {
 			return // checkPartition has reported it.
 		}
-		if (r.Position != topology.Position{} || r.Committed != topology.Position{}) && p.Primary != "" {
+		if (r.Position != topology.Position{} || r.Committed != topology.Position{}) && !p.ComparesPositionOf(r.Node) {
 			report("%s has a position, but the partition is not offline", r.Node)
 		}
 		if r.State == topology.ReplicaInSync && p.Lost {

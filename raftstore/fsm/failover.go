@@ -18,9 +18,7 @@ func (d *draft) setPrimary(p *topology.Partition, nodeID string) {
 	p.Epoch = max(p.Epoch+1, d.next.Offsets.Epoch)
 	p.Primary = nodeID
 	p.PrimaryIncarnation = d.next.Node(nodeID).Incarnation
-	// Positions are needed only while the partition is offline.
 	for i := range p.Replicas {
-		p.Replicas[i].ClearPositions()
 		p.Replicas[i].FallingBehind = false // The new primary measures its own copies.
 	}
 	if d.cachedPrimaryCounts != nil {
@@ -28,8 +26,11 @@ func (d *draft) setPrimary(p *topology.Partition, nodeID string) {
 	}
 }
 
-// clearPrimary leaves p without a primary.
+// clearPrimary leaves p without a primary. It ends any comparison of positions.
 func (d *draft) clearPrimary(p *topology.Partition) {
+	for i := range p.Replicas {
+		p.Replicas[i].ClearPositions()
+	}
 	if d.cachedPrimaryCounts != nil && p.Primary != "" {
 		d.cachedPrimaryCounts[p.Primary]--
 	}

@@ -29,6 +29,8 @@ import (
 //	         [positions]                         set Node.ReportsPositions
 //	         [forwards] [nonvoter]               set Node.ForwardOnly, Node.NonVoter
 //	         [generation=1]                      set Node.StoreGeneration
+//	         [hook] [uses-write]                 set Node.Hooks to HookTransition, and add HookUsesWrite
+//	         [stopped=1]                         set RegisterNode.StoppedIncarnation
 //	position a 5 [committed=4] [epoch=1]         a reports sequence 5 for partition 0
 //	fail a [reason] [inc=1]
 //	fail-together a b                            FailNodes
@@ -137,9 +139,19 @@ func (s *script) parse(line string) []Command {
 			n.ReportsPositions = slices.Contains(words, "positions")
 			n.ForwardOnly = slices.Contains(words, "forwards")
 			n.NonVoter = slices.Contains(words, "nonvoter")
-			flags := []string{"positions", "volatile", "leaving", "forwards", "nonvoter", "tables", "on-disk"}
+			if slices.Contains(words, "hook") {
+				n.Hooks = topology.HookTransition
+			}
+			if slices.Contains(words, "uses-write") {
+				n.Hooks = topology.HookTransition | topology.HookUsesWrite
+			}
+			flags := []string{
+				"positions", "volatile", "leaving", "forwards", "nonvoter", "tables", "on-disk", "hook", "uses-write",
+			}
 			if !slices.Contains(flags, id) {
-				commands = append(commands, RegisterNode{Node: n, Leaving: slices.Contains(words, "leaving")})
+				commands = append(commands, RegisterNode{
+					Node: n, Leaving: slices.Contains(words, "leaving"), StoppedIncarnation: number("stopped", 0),
+				})
 			}
 		}
 		return commands

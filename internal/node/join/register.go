@@ -194,6 +194,7 @@ func (r *Registration) Submit(ctx context.Context) error {
 	record.Hooks = m.DeclaredHooks()
 	result, err := m.Proposer.ProposeWithin(ctx, r.registrar.Timeout(), fsm.RegisterNode{
 		Node: record, Leaving: r.leaveRequested, Bootstraps: m.MayBootstrap(), Tables: m.Declarations,
+		StoppedIncarnation: m.identity.StoppedRun(),
 	})
 	if r.leaveRequested && errors.Is(cmp.Or(err, result.Err()), topology.ErrNotFound) {
 		return ErrLeft // The cluster has removed the record, so the node must not join as a new one.

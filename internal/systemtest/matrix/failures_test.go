@@ -21,6 +21,7 @@ var failures = []event{
 	{name: "hang-leader", shortSize: 3, needs: []requirement{severalNodes}, play: hung(theLeader)},
 	{name: "hang-two-of-five", shortSize: 5, needs: []requirement{fiveNodes}, play: hung(twoReplicas)},
 	{name: "hang-zone", shortSize: 3, needs: []requirement{threeZones}, play: inZones(hung(aZone))},
+	{name: "two-short-outages", shortSize: 3, needs: []requirement{spareVote}, play: twoShortOutages},
 	{name: "cut-between-followers", shortSize: 5, needs: []requirement{twoFollowers}, play: cutBetweenFollowers},
 	{name: "lost-quorum", shortSize: 3, needs: []requirement{severalNodes}, play: lostQuorum},
 	{name: "overdue-shutdown", shortSize: 3, needs: []requirement{severalNodes}, play: overdueShutdown},
@@ -139,6 +140,24 @@ func cutBetweenFollowers(w *world) {
 	w.pass(9 * time.Second)
 	w.expectService()
 	w.resume()
+}
+
+// twoShortOutages cuts off two replicas of a partition, one after the other. The first is still copying when the second
+// fails, so the partition refuses writes. The second thus misses none, and its return must suffice.
+func twoShortOutages(w *world) {
+	w.copies.areSlow.Store(w.feature.padding == 0)
+	for n, i := range twoReplicas(w) {
+		w.hang(i)
+		w.awaitDown(i)
+		if n == 1 && w.feature.hasHooks { // Tables catch up from the log, which is too fast.
+			hasOneLeft := func(p *clusterkit.Partition) bool { return p.InSync() == 1 }
+			w.expect(slices.ContainsFunc(w.topology().Partitions, hasOneLeft), "a partition lacks its minimum")
+		}
+		w.pass(time.Second)
+		w.resume()
+		w.expectService()
+		w.await("all nodes are up to date", settleLimit, func() error { return w.checkUpToDate(w.topology()) })
+	}
 }
 
 // lostQuorum kills the leader and enough followers. After some calls have failed, the followers return. They are

@@ -54,6 +54,16 @@ var mutations = []mutation{
 		cell: "tables/drop/3-nodes", symptom: "has suspended a sound node",
 	},
 	{
+		defect: "a store that has missed no write copies while writes wait for it",
+		edits:  []edit{{"raftstore/fsm/readmit.go", "!hasOwnStores || d.mayBeReadmitted(p, r)", "!hasOwnStores"}},
+		cell:   "durable-hooks/two-short-outages/3-nodes", symptom: "FAILED: .*all partitions accept calls",
+	},
+	{
+		defect: "a store is readmitted although a power failure has cost it writes",
+		edits:  []edit{{"raftstore/fsm/readmit.go", "r.Position == primary.Position &&", ""}},
+		cell:   "durable-hooks/forgetful-disk/3-nodes", symptom: "lacks the acknowledged key|" + lostWrites,
+	},
+	{
 		defect: "requests do not count as load",
 		edits:  []edit{{"rebalance/load/meter.go", "m.add(partition, key, unitsPerRequest)", ""}},
 		cell:   "tables/load-shift/3-nodes", symptom: "the calls count as load",
