@@ -56,7 +56,7 @@ var mutations = []mutation{
 	{
 		defect: "a store that has missed no write copies while writes wait for it",
 		edits:  []edit{{"raftstore/fsm/readmit.go", "!hasOwnStores || d.mayBeReadmitted(p, r)", "!hasOwnStores"}},
-		cell:   "durable-hooks/two-short-outages/3-nodes", symptom: "FAILED: .*all partitions accept calls",
+		cell:   "durable-hooks/two-short-outages/3-nodes", symptom: "waiting until all partitions accept calls",
 	},
 	{
 		defect: "a store is readmitted although a power failure has cost it writes",
