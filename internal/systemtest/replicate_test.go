@@ -270,8 +270,8 @@ func TestReplicate_HealthShowsOneFailedWrite(t *testing.T) {
 			}
 		}
 		time.Sleep(3 * time.Second)
-		after := c.primary.Snapshot().Partitions[0]
-		if health := c.primary.Health(); len(health.Problems) > 0 || after.Epoch != before.Epoch || after.InSync() != 3 {
+		after, health := c.primary.Snapshot().Partitions[0], c.primary.Health()
+		if len(health.Problems) > 0 || after.Epoch != before.Epoch || after.InSync() != 3 {
 			t.Errorf("got %+v and the health %+v, want no trace of the write", after, health)
 		}
 	})

@@ -50,7 +50,7 @@ func (m *storeModel) step(id string) {
 			m.do("ack 0 %s copied", id)
 		}
 	case 9:
-		m.do([]string{"promote 0", "promote 0 " + id}[m.rng.IntN(2)])
+		m.do("promote 0 %s", []string{"", id}[m.rng.IntN(2)])
 	default:
 		if p.Primary == "" || m.topo.LacksMinimum(p) {
 			return
@@ -86,7 +86,8 @@ func TestReadmission_KeepsInSyncReplicasEqual(t *testing.T) {
 			m.step(ids[m.rng.IntN(len(ids))])
 			p := m.topo.Partitions[0]
 			for _, r := range p.Replicas {
-				if p.Primary != "" && r.State == topology.ReplicaInSync && m.lastWrite[r.Node] != m.lastWrite[p.Primary] {
+				differs := p.Primary != "" && m.lastWrite[r.Node] != m.lastWrite[p.Primary]
+				if differs && r.State == topology.ReplicaInSync {
 					t.Fatalf("seed %d: %s is in-sync, but the disks have %v\n%s\n%s",
 						seed, r.Node, m.lastWrite, strings.Join(m.log, "\n"), formatTopology(m.topo))
 				}
