@@ -131,7 +131,7 @@ func (m *Manager) StoreGeneration() uint64 { return m.storeGeneration.Load() }
 // topology.
 func (m *Manager) Meter() *load.Meter { return &m.meter }
 
-// NotifySubscribers wakes all subscribers. Call it after the topology or the lease has changed.
+// NotifySubscribers wakes all subscribers. Call it after the topology, the lease or a connection has changed.
 func (m *Manager) NotifySubscribers() { m.subscribers.Wake() }
 
 // Subscribe returns a channel that receives a signal after the topology or this node's lease has

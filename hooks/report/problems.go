@@ -18,8 +18,8 @@ import (
 	"github.com/skshohagmiah/clusterkit/raftstore/propose"
 )
 
-// problemInterval is the time between two checks of a node's own problems, and so the least time between two reports.
-const problemInterval = time.Second
+// A node checks its own problems every problemInterval, and never more often than every minProblemInterval.
+const problemInterval, minProblemInterval = time.Second, 50 * time.Millisecond
 
 // ReportProblems keeps Node.Problems of this process current, until ctx is done.
 //
@@ -27,7 +27,7 @@ const problemInterval = time.Second
 // report, as it does for an impairment. A healthy node commits nothing.
 func (r *Reporter) ReportProblems(ctx context.Context) error {
 	var reported time.Time
-	for wakeup.Sleep(ctx, problemInterval) {
+	for r.awaitNextCheck(ctx) {
 		t := r.Ownership.Topology()
 		if !membership.IsRegistered(t, r.Self) || !r.Proposer.Peers.HasQuorum() {
 			continue // The node does not know which of its peers are active, and could not commit a report.
@@ -44,6 +44,24 @@ func (r *Reporter) ReportProblems(ctx context.Context) error {
 		cancel()
 	}
 	return nil
+}
+
+// awaitNextCheck returns false if ctx is done. It ends the interval early if a peer that this node has reported as
+// disconnected responds again, because the leader counts the report against that peer until it is withdrawn.
+func (r *Reporter) awaitNextCheck(ctx context.Context) bool {
+	interval, cancel := context.WithTimeout(ctx, problemInterval)
+	defer cancel()
+	wakeup.Sleep(ctx, minProblemInterval)
+	_ = r.Ownership.WaitUntil(interval, func() (bool, error) { // The usual error is the end of the interval.
+		t := r.Ownership.Topology()
+		hasReconnected := func(p topology.ServiceProblem) bool {
+			return p.Kind == topology.ProblemDisconnected && t.Active(p.Peer) &&
+				!slices.Contains(r.Problems.Connections.Disconnected(), p.Peer)
+		}
+		self := t.Node(r.Self.ID)
+		return self != nil && slices.ContainsFunc(self.Problems, hasReconnected), nil
+	})
+	return ctx.Err() == nil
 }
 
 // Problems has the parts of a node that can keep failing.

@@ -70,6 +70,36 @@ func TestHealth_NamesAnActiveNodeThatCannotBeDialed(t *testing.T) {
 	})
 }
 
+// Three peers find node-4 disconnected for 1.5 s, which is too short for a suspension. Each round has another phase
+// relative to their regular reports.
+func TestSuspension_EvidenceEndsWhenTheConnectionWorks(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		c := newOwnerCluster(t, 5, declareRoute, withoutStorage) // Node 0 is the leader.
+		for round := range 4 {
+			time.Sleep(15250 * time.Millisecond) // The heartbeats of the last round end.
+			expired, cancel := context.WithTimeout(t.Context(), 0)
+			for _, peer := range []int{1, 2, 3} {
+				c.Cut(peer, 4)
+				_, _ = c.Node(peer).Streams().Dial(expired, nodeID(4), "unknown") // It starts the heartbeat.
+			}
+			cancel()
+			time.Sleep(2450 * time.Millisecond)
+			if !c.Node(0).Health().Has(topology.ProblemDisconnected) {
+				t.Fatalf("round %d: no node has reported the fault", round)
+			}
+			c.Heal()
+			time.Sleep(200 * time.Millisecond) // The heartbeats connect after 50 ms.
+			if reports := c.Node(0).Health().Find(topology.ProblemDisconnected); len(reports) > 0 {
+				t.Errorf("round %d: the connections work, but the leader has %+v", round, reports)
+			}
+			time.Sleep(2 * time.Second)
+			if h := c.Node(0).Health(); h.Has(topology.ProblemSuspended) {
+				t.Fatalf("round %d: got %+v, want no suspension", round, h)
+			}
+		}
+	})
+}
+
 // After a power failure, the new leader waits for the old leases. Until then, the topology lists the old processes.
 func TestHealth_IsNotHealthyWhileTheTopologyListsAFormerProcess(t *testing.T) {
 	for name, restarted := range map[string][]int{"most nodes restart": {0}, "all nodes restart": {0, 1}} {

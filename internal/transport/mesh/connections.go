@@ -62,10 +62,12 @@ func NewConnections(
 	c.heartbeats, _ = c.PeerStreams.Listen(pool.HeartbeatProtocol) // A new Mux has no other listener.
 	c.Callers = pool.NewCallers(c.tasks)
 	c.Pool = pool.New(pool.Config{
-		Lookup:     func(nodeID string) pool.Listing { return pool.ListingOf(manager.Topology(), nodeID) },
-		Dial:       c.dialForPool,
-		Tasks:      c.tasks,
-		Heartbeats: &pool.HeartbeatConfig{Logger: logger, HasLease: c.hasQuorum},
+		Lookup: func(nodeID string) pool.Listing { return pool.ListingOf(manager.Topology(), nodeID) },
+		Dial:   c.dialForPool,
+		Tasks:  c.tasks,
+		Heartbeats: &pool.HeartbeatConfig{
+			Logger: logger, HasLease: c.hasQuorum, OnReconnect: manager.NotifySubscribers,
+		},
 	})
 	return c
 }

@@ -70,6 +70,9 @@ func (p *Pool) receiveHeartbeats(ctx context.Context, target *peer) {
 		return
 	}
 	p.mu.Lock()
+	if target.isDisconnected() {
+		p.config.Heartbeats.OnReconnect() // Disconnected waits for the lock, and so sees the change.
+	}
 	target.quietTicks = 0 // The peer has responded to the handshake.
 	p.advance(target)
 	heartbeat := newConn(target.session, raw, func() {})

@@ -39,6 +39,8 @@ type HeartbeatConfig struct {
 	Logger *slog.Logger
 	// HasLease is false while the topology may list nodes as active that have stopped. The pool then logs nothing.
 	HasLease func() bool
+	// OnReconnect is called when a disconnected node responds again. It must neither block nor call the pool.
+	OnReconnect func()
 }
 
 // Pool holds the connections of one process to the nodes of a cluster. It is safe for concurrent use.

@@ -58,8 +58,10 @@ func newPair(t *testing.T) *pair {
 			p.dials.Add(1)
 			return p.network.Host(near).DialContext(ctx, addresses[protocol])
 		},
-		Tasks:      group,
-		Heartbeats: &HeartbeatConfig{Logger: slog.New(slog.DiscardHandler), HasLease: func() bool { return true }},
+		Tasks: group,
+		Heartbeats: &HeartbeatConfig{
+			Logger: slog.New(slog.DiscardHandler), HasLease: func() bool { return true }, OnReconnect: func() {},
+		},
 	})
 	return p
 }
