@@ -300,6 +300,39 @@ func TestRollout_OfAnotherChecksumNeedsItsVersion(t *testing.T) {
 	})
 }
 
+func withChecksumVersion2(b binary) binary {
+	b.salt, b.options = 1, []statemachine.Option{statemachine.WithChecksumVersion(2)}
+	return b
+}
+
+func TestRollout_HaltsDuringTheTrialOfANewChecksum(t *testing.T) {
+	runRollouts(t, []int{2, 3}, func(t *testing.T, r *rollout) {
+		r.wantDeployed(withChecksumVersion2(binary{id: 5}), r.Running()...)
+		r.wantDeployed(withChecksumVersion2(soundBinary), r.Running()...)
+		if ready := r.deploy(withChecksumVersion2(forgetfulBinary), r.Running()...); ready != 0 {
+			t.Fatalf("%d nodes are ready", ready)
+		}
+		r.awaitReported(topology.ProblemMachineStopped, 0)
+		r.add(1, "alice", 1)
+		r.wantDeployed(withChecksumVersion2(binary{id: 6}), 0) // A rollback need not have the same binary.
+		r.check()
+
+		r.wantDeployed(withChecksumVersion2(doublingBinary), 0)
+		r.addWithNote()
+		r.awaitReported(topology.ProblemMachineStopped, 0)
+	})
+}
+
+func TestRollback_OfAFaultyBuildWithANewChecksumGetsThrough(t *testing.T) {
+	runRollouts(t, []int{3}, func(_ *testing.T, r *rollout) {
+		r.wantDeployed(withChecksumVersion2(doublingBinary), r.Running()...)
+		r.awaitReported(topology.ProblemMachineSetAside, r.Running()...)
+		r.addWithNote()
+		r.wantDeployed(soundBinary, r.Running()...)
+		r.check()
+	})
+}
+
 func TestRestart_WithTheSameBinaryComparesNothing(t *testing.T) {
 	runRollouts(t, []int{1, 3}, func(t *testing.T, r *rollout) {
 		before := r.checksums.Load()

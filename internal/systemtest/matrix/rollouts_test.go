@@ -20,6 +20,7 @@ var rollouts = []event{
 		name: "rollout-misapplies", shortSize: 2, needs: []requirement{machines, witness},
 		play: faultyRollout(misapplies),
 	},
+	{name: "rollout-during-trial", shortSize: 2, needs: []requirement{machines, witness}, play: faultyRolloutOnTrial},
 	{name: "rollout-cannot-migrate", shortSize: 1, needs: []requirement{machines}, play: failMigration},
 }
 
@@ -27,46 +28,56 @@ var rollouts = []event{
 // all nodes together, or to new nodes, which may have no command to replay after their snapshots.
 var witness = nodes(2, 5, "no old build applies the same commands")
 
-// faultyRollout expects that the bug never gets past the first node.
 func faultyRollout(bug machineBug) func(*world) {
 	return func(w *world) {
 		w.endTrial()
-		endOutage := func() {}
-		if w.size == 1 {
-			endOutage = w.outage("no node runs a build that works")
-		}
-		w.build.bug = bug
-		var changed []int
-		for _, i := range w.cluster.Running() {
-			w.stop(i)
-			if w.size > 1 {
-				w.expectService() // The new build has a command to replay in each partition.
-			}
-			w.start(i)
-			changed = append(changed, i)
-			if !w.passesReadiness(i) {
-				break
-			}
-		}
-		w.pass(rolloutDeadline)
-		// The event continues after these failures, to show how much they cost.
-		if len(changed) > 1 {
-			w.t.Errorf("the faulty build has reached the nodes %v, want only the first", changed)
-		}
-		if health := w.cluster.Node(changed[0]).Health(); !health.Has(topology.ProblemMachineStopped) {
-			w.t.Errorf("%+v names no stopped machine", health)
-		}
-		if w.size > 1 {
-			w.expectAllWrites("before the rollback")
-			w.expectBlameOnly(changed...)
-		}
-
-		w.build.bug = noBug
-		w.restartInTurn(changed...)
-		endOutage()
-		w.expectAllWrites("after the rollback")
-		w.awaitSoundMachines()
+		w.expectHaltedRollout(bug)
 	}
+}
+
+// faultyRolloutOnTrial deploys a bug right after a build with a new checksum, which nothing could compare.
+func faultyRolloutOnTrial(w *world) {
+	changeChecksum(w)
+	w.expectHaltedRollout(opensLess)
+}
+
+// expectHaltedRollout expects that the bug never gets past the first node.
+func (w *world) expectHaltedRollout(bug machineBug) {
+	endOutage := func() {}
+	if w.size == 1 {
+		endOutage = w.outage("no node runs a build that works")
+	}
+	w.build.bug = bug
+	var changed []int
+	for _, i := range w.cluster.Running() {
+		w.stop(i)
+		if w.size > 1 {
+			w.expectService() // The new build has a command to replay in each partition.
+		}
+		w.start(i)
+		changed = append(changed, i)
+		if !w.passesReadiness(i) {
+			break
+		}
+	}
+	w.pass(rolloutDeadline)
+	// The event continues after these failures, to show how much they cost.
+	if len(changed) > 1 {
+		w.t.Errorf("the faulty build has reached the nodes %v, want only the first", changed)
+	}
+	if health := w.cluster.Node(changed[0]).Health(); !health.Has(topology.ProblemMachineStopped) {
+		w.t.Errorf("%+v names no stopped machine", health)
+	}
+	if w.size > 1 {
+		w.expectAllWrites("before the rollback")
+		w.expectBlameOnly(changed...)
+	}
+
+	w.build.bug = noBug
+	w.restartInTurn(changed...)
+	endOutage()
+	w.expectAllWrites("after the rollback")
+	w.awaitSoundMachines()
 }
 
 // faultySurge replaces one node at a time with a node of a new name. A new node is ready without any data as long as

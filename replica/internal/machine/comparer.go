@@ -95,7 +95,7 @@ func (c *comparer) compare() error {
 		}
 		nodes = slices.Compact(slices.Sorted(slices.Values(append(nodes, reference))))
 	}
-	if checks := r.durableState().Checks; checks.Standing == verdict.Uncompared && !checks.IsRollback {
+	if checks := r.durableState().Checks; checks.Standing.IsOnTrial() && !checks.IsRollback {
 		if peers := c.surveyPeers(); peers.HasBuildFailed && !peers.HasBuildDiffered && peers.Reference == "" {
 			return r.runErrand(r.ctx, (*applier).refuseBuild) // The node with the saved checksum has started late.
 		}
@@ -178,7 +178,10 @@ func (a *applier) amendChecks(change func(*verdict.Checks)) error {
 	}
 	before := a.dir.Manifest().Checks
 	checks := a.underThisBuild(before)
-	if change(&checks); checks == before {
+	if change(&checks); checks.Standing.Serves() && a.machine.isDeclared() {
+		checks.ServedChecksumVersion = a.machine.ChecksumVersion
+	}
+	if checks == before {
 		return nil
 	}
 	if checks.Differs() && !before.Differs() {

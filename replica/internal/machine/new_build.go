@@ -96,7 +96,7 @@ func (a *applier) openUnderThisBuild() error {
 		case peers.LacksAnswer && time.Since(started) < answerTimeout:
 		case peers.AwaitsTest && time.Since(started) < a.machine.slowStepTimeout():
 		default:
-			return a.openUncompared()
+			return a.openUncompared(peers.Trial(a.describe()))
 		}
 	}
 	return err
@@ -188,7 +188,7 @@ func (a *applier) setCopyAside() error {
 }
 
 // openUncompared opens a state that nothing can vouch for, and keeps what the old build has left.
-func (a *applier) openUncompared() error {
+func (a *applier) openUncompared(trial verdict.Standing) error {
 	if a.machine.Syncs { // It changes its only directory, perhaps as soon as it opens.
 		if err := a.setCopyAside(); err != nil {
 			return err
@@ -197,21 +197,21 @@ func (a *applier) openUncompared() error {
 	if err := a.openInstance(); err != nil {
 		return err
 	}
-	return a.proceedUncompared()
+	return a.proceedUncompared(trial)
 }
 
-func (a *applier) proceedUncompared() error {
+func (a *applier) proceedUncompared(trial verdict.Standing) error {
 	a.manager.logger.Warn("a state machine serves under a new build without a comparison", a.logAttrs()...)
 	if err := a.setAside(reasonUncompared); err != nil {
 		return err
 	}
 	a.hasPassedAlone = false
-	return a.amendChecks(func(checks *verdict.Checks) { checks.Standing = verdict.Uncompared })
+	return a.amendChecks(func(checks *verdict.Checks) { checks.Standing = trial })
 }
 
 // isAccepted reports whether an uncompared build has run for rollbackTime, or an operator has deleted the old states.
 func (r *replica) isAccepted() bool {
-	if r.durableState().Checks.Standing != verdict.Uncompared {
+	if !r.durableState().Checks.Standing.IsOnTrial() {
 		return false
 	}
 	warns := func(n *topology.Node) bool {

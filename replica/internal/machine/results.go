@@ -54,7 +54,7 @@ func (a *applier) compareResults(element *format.Command) error {
 		return nil
 	}
 	if a.hasPassedAlone && !a.hasCaughtUp { // The saved checksum is from before this command.
-		return a.proceedUncompared()
+		return a.proceedUncompared(verdict.Uncompared)
 	}
 	return a.amendChecks(func(checks *verdict.Checks) {
 		// The only replica cannot compare its state. If its binary has not changed either, Apply is not deterministic.

@@ -13,12 +13,18 @@ const (
 	Pending Standing = "pending"
 	// Uncompared serves, because there was nothing to compare it with. It becomes Trusted when its trial ends.
 	Uncompared Standing = "uncompared"
+	// Baseline is Uncompared for a build that has changed the ChecksumVersion. Its rollback changes that again, so any
+	// later build of the same version is no rollback, and must agree with this state.
+	Baseline Standing = "baseline"
 	// Contradicted is known to be the wrong one of two states, and serves nothing.
 	Contradicted Standing = "contradicted"
 )
 
 // Serves reports whether a replica with this standing may answer calls, and has a vote in comparisons.
-func (s Standing) Serves() bool { return s == Trusted || s == Uncompared }
+func (s Standing) Serves() bool { return s == Trusted || s.IsOnTrial() }
+
+// IsOnTrial reports whether a state serves although it was not compared with that of the build before.
+func (s Standing) IsOnTrial() bool { return s == Uncompared || s == Baseline }
 
 // Checks is what comparisons have shown about a state. It travels with every copy of the state.
 type Checks struct {
@@ -35,6 +41,8 @@ type Checks struct {
 	IsRefused bool `json:"is_refused,omitempty"`
 	// WasContradicted means that the last verdict before Build was Contradicted.
 	WasContradicted bool `json:"was_contradicted,omitempty"`
+	// ServedChecksumVersion is the ChecksumVersion of the last build that has served from the state, or 0.
+	ServedChecksumVersion int `json:"served_checksum_version,omitempty"`
 
 	// DoubtedAt is a command after which the states have to be compared, or 0.
 	DoubtedAt uint64 `json:"doubted_at,omitempty"`
@@ -89,9 +97,9 @@ func (c Checks) Differs() bool { return c.Difference() != "" }
 // IsSuspect reports whether a save might replace a good state by a wrong one.
 func (c Checks) IsSuspect() bool { return c.Standing != Trusted || c.Differs() }
 
-// Accept makes an uncompared state a trusted one.
+// Accept ends a trial.
 func (c *Checks) Accept() {
-	if c.Standing == Uncompared {
+	if c.Standing.IsOnTrial() {
 		c.Standing = Trusted
 	}
 }

@@ -1,5 +1,7 @@
 package verdict
 
+import "cmp"
+
 // Survey is what the other replicas can do for a pending one. The zero value has heard of none.
 type Survey struct {
 	// Reference is a node to compare with, or "".
@@ -12,6 +14,8 @@ type Survey struct {
 	// LacksAnswer means that a node has not answered, and AwaitsTest that one is testing its saved checksum. Either
 	// may yet become the reference.
 	LacksAnswer, AwaitsTest bool
+	// OtherChecksumVersion is that of a peer whose sums cannot be compared, or 0.
+	OtherChecksumVersion int
 }
 
 // Add counts the answer of a peer. own describes the pending replica.
@@ -25,6 +29,7 @@ func (s *Survey) Add(own, peer Answer) {
 	case peer.Problem != "":
 		s.LacksAnswer = true
 	case peer.ChecksumVersion != own.ChecksumVersion:
+		s.OtherChecksumVersion = cmp.Or(s.OtherChecksumVersion, peer.ChecksumVersion)
 	case isClosed && peer.IsRollback: // The build before may be the cause.
 	case peer.Standing == Contradicted:
 		if peer.Build == own.Build || (peer.SharesRollout(own.Checks) && !own.IsRollback && !isFromLog) {
@@ -37,4 +42,14 @@ func (s *Survey) Add(own, peer Answer) {
 	case peer.Standing == Pending && peer.HasSavedChecksum:
 		s.AwaitsTest = true
 	}
+}
+
+// Trial returns the standing with which the pending replica serves if nothing can vouch for it.
+func (s *Survey) Trial(own Answer) Standing {
+	// A state that a new replica has built from the log has never served, but those of its peers have.
+	own.ServedChecksumVersion = cmp.Or(own.ServedChecksumVersion, s.OtherChecksumVersion)
+	if own.changesChecksumVersion() {
+		return Baseline
+	}
+	return Uncompared
 }

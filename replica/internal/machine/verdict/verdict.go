@@ -47,8 +47,15 @@ func (a Answer) canVouchFor(other Answer) bool {
 	// Replicas that have got a faulty build together agree too. An uncompared state therefore counts only for a
 	// replica that has nothing better of its own.
 	lacksOwn := other.Standing == Contradicted || other.MayBeSpoiled() || other.HasCopied
+	// A replica that is only now getting the version of a baseline needs its own trial, which keeps its old state.
+	isLaterBuild := a.Standing == Baseline && other.Standing != Trusted && !other.changesChecksumVersion()
 	return a.Node != other.Node && a.ChecksumVersion == other.ChecksumVersion && a.ChecksumDiffers == "" &&
-		(a.Standing == Trusted || (a.Standing == Uncompared && lacksOwn))
+		(a.Standing == Trusted || isLaterBuild || (a.Standing.IsOnTrial() && lacksOwn))
+}
+
+// changesChecksumVersion reports whether the state has last served under another ChecksumVersion.
+func (a Answer) changesChecksumVersion() bool {
+	return a.ServedChecksumVersion != 0 && a.ServedChecksumVersion != a.ChecksumVersion
 }
 
 // Verdict is the result of a comparison for one replica.
@@ -143,6 +150,9 @@ func onProblem(own Answer, others []Answer) (Verdict, bool) {
 // the same ChecksumVersion.
 func findRight(voters []Answer) (Answer, bool) {
 	trusted := filter(voters, func(a Answer) bool { return a.Standing == Trusted })
+	if len(trusted) == 0 {
+		trusted = filter(voters, func(a Answer) bool { return a.Standing == Baseline })
+	}
 	oldest := filter(trusted, func(a Answer) bool {
 		return !slices.ContainsFunc(trusted, func(other Answer) bool { return other.IsOlderThan(a.Checks) })
 	})
@@ -165,7 +175,7 @@ func (a Answer) canOutvote(other Answer, voters []Answer) bool {
 	switch {
 	case a.Build == other.Build:
 		return true
-	case a.Standing != Trusted:
+	case a.Standing == Uncompared:
 		return false
 	case !a.SharesRollout(other.Checks):
 		return a.IsOlderThan(other.Checks)

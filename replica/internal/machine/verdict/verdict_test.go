@@ -22,7 +22,7 @@ func parse(text string) map[string]Answer {
 			case "old", "new", "third":
 				a.Checks = a.Under(map[string]uint64{"old": oldBuild, "new": newBuild, "third": thirdBuild}[word])
 				a.Standing = Trusted
-			case "pending", "uncompared", "contradicted":
+			case "pending", "uncompared", "baseline", "contradicted":
 				a.Standing = Standing(word)
 			case "differs":
 				a.ChecksumDiffers = word
@@ -30,6 +30,8 @@ func parse(text string) map[string]Answer {
 				a.NeedsRepair = word
 			case "v2":
 				a.ChecksumVersion = 2
+			case "served1", "served2":
+				a.ServedChecksumVersion = int(word[len(word)-1] - '0')
 			case "copied":
 				a.HasCopied = true
 			case "stopped":
@@ -82,6 +84,15 @@ func TestDecide(t *testing.T) {
 		{"new uncompared 7, new third pending copied 9", "-, contradicted"},
 		{"new uncompared 7, new third pending copied 7", "-, uncompared"},
 
+		// A rollout during the trial of a new ChecksumVersion.
+		{"new v2 baseline 7, new third v2 served2 pending 9", "-, contradicted"},
+		{"new v2 baseline 7, new third v2 served2 pending 7", "-, baseline"},
+		{"new v2 baseline 7, new third v2 baseline 9, new third v2 baseline 9", "baseline, contradicted, contradicted"},
+		{"new v2 baseline 7, new v2 served1 pending 7", "-, -"},
+		{"new v2 baseline 7, new v2 7", "ok, ok"},
+		{"new v2 baseline 9, new third v2 7", "contradicted, ok"},
+		{"new v2 baseline 9, new third served2 pending 7", "-, -"},
+
 		// A rollback.
 		{"7, new contradicted 9, third pending copied 7", "-, contradicted, ok"},
 		{"7, new contradicted 9, new contradicted old pending 7", "-, contradicted, ok"},
@@ -119,7 +130,7 @@ func TestDecide(t *testing.T) {
 
 func TestDecide_LeavesAReplicaThatServesAndHidesNoDifference(t *testing.T) {
 	t.Parallel()
-	words := strings.Fields("old new third pending uncompared contradicted differs 7 8 9")
+	words := strings.Fields("old new third pending uncompared baseline contradicted differs 7 8 9")
 	replica := rapid.Map(rapid.SliceOfN(rapid.SampledFrom(words), 0, 5), func(w []string) string {
 		return strings.Join(w, " ")
 	})
@@ -156,13 +167,30 @@ func TestSurvey(t *testing.T) {
 		"contradicted":             {},
 		"differs":                  {},
 		"stopped":                  {},
-		"v2":                       {},
+		"v2":                       {OtherChecksumVersion: 2},
 		"busy":                     {LacksAnswer: true},
 	} {
 		answers := parse("new pending, " + peer)
 		var got Survey
 		if got.Add(answers["a"], answers["b"]); got != want {
 			t.Errorf("%q: got %+v, want %+v", peer, got, want)
+		}
+	}
+}
+
+func TestSurvey_Trial(t *testing.T) {
+	t.Parallel()
+	for text, want := range map[string]Standing{
+		"new v2 served1 pending, busy": Baseline,
+		"new served2 pending, busy":    Baseline,
+		"new v2 pending, 7":            Baseline,
+		"new v2 served2 pending, 7":    Uncompared,
+		"new pending, new uncompared":  Uncompared,
+	} {
+		answers := parse(text)
+		var survey Survey
+		if survey.Add(answers["a"], answers["b"]); survey.Trial(answers["a"]) != want {
+			t.Errorf("%q: got %s, want %s", text, survey.Trial(answers["a"]), want)
 		}
 	}
 }
