@@ -57,7 +57,7 @@ type release struct {
 
 // Release ends the holds of p, whose move must be in StageRelease in the published topology. Package quiesce describes
 // the steps. Afterwards the partition admits no request until the move ends. Cancel ctx if the move is aborted; the
-// requests then continue.
+// requests then continue. A split ends only the jobs, because the keys of the requests stay on this node.
 func (m *Manager) Release(ctx context.Context, p *topology.Partition, limits func() Limits) {
 	g := &gate{session: p.Move.Session}
 	m.holds.mu.Lock()
@@ -65,10 +65,12 @@ func (m *Manager) Release(ctx context.Context, p *topology.Partition, limits fun
 		m.holds.mu.Unlock()
 		return
 	}
-	m.holds.gates[p.Index] = g
+	if !p.Move.IsSplit() {
+		m.holds.gates[p.Index] = g
+	}
 	v := m.view.Load()
 	for h := range m.holds.holds {
-		if h.uses(v, p.Index) {
+		if h.uses(v, p.Index) && (!p.Move.IsSplit() || !h.isRequest()) {
 			g.holds = append(g.holds, h)
 		}
 	}

@@ -140,7 +140,7 @@ func (r *Reporter) ReleaseMovingPartitions(ctx context.Context) error {
 
 // mustRelease reports whether a move of p waits for the routes and jobs of this process.
 func (r *Reporter) mustRelease(p *topology.Partition) bool {
-	return p.Move.IsReleasing() && p.Primary == r.Self.ID && p.PrimaryIncarnation == r.Self.Incarnation
+	return p.Move.AwaitsRelease() && p.Primary == r.Self.ID && p.PrimaryIncarnation == r.Self.Incarnation
 }
 
 // releasePartition ends the jobs and requests of p, and then acknowledges that until ctx is canceled.

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"net/http"
 	"runtime"
 	"sync/atomic"
 	"testing"
@@ -258,6 +259,96 @@ func TestRunOnPrimary_CoversEachKeyOnceThroughSplitAndRestart(t *testing.T) {
 		c.Restart(1)
 		c.WaitHealthy()
 		eventually(t, "a job in each new partition", func() bool { return running.Load() == finalCount })
+	})
+}
+
+// declareSplittableStore adds hooks that call onRevoked for each demotion.
+func declareSplittableStore(ck *clusterkit.ClusterKit, onRevoked func()) {
+	ck.OnTransition(func(_ context.Context, tr clusterkit.Transition) error {
+		if tr.After == clusterkit.RoleRevoked {
+			onRevoked()
+		}
+		return nil
+	})
+	ck.OnSplit(func(context.Context, clusterkit.Split) error { return nil })
+}
+
+// Each job saves to the partition of another node, and some only after all other jobs have ended.
+func TestSplit_LetsJobsSaveBeforeAnyStoreIsDemoted(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		const jobs = 6 + 1
+		var isSplitting atomic.Bool
+		var running, saved atomic.Int32
+		var key string
+		c := newOwnerCluster(t, 3, func(ck *clusterkit.ClusterKit) {
+			declareSplittableStore(ck, func() {
+				if isSplitting.Load() && saved.Load() < jobs {
+					t.Errorf("a store is demoted when %d of %d jobs have saved", saved.Load(), jobs)
+				}
+			})
+			table := replica.New[int](ck, "progress", replica.Options{})
+			saveAfter := func(ctx context.Context, delay time.Duration) error {
+				running.Add(1)
+				defer running.Add(-1)
+				if <-ctx.Done(); !isSplitting.Load() {
+					return nil
+				}
+				time.Sleep(delay)
+				if err := table.Set(context.WithoutCancel(ctx), key, 1); err != nil {
+					return err
+				}
+				saved.Add(1)
+				return nil
+			}
+			ck.RunOnPrimary("saver", func(ctx context.Context, partition int, _ clusterkit.FencingToken) error {
+				return saveAfter(ctx, time.Duration(partition)*400*time.Millisecond)
+			})
+			ck.Singleton("reporter", func(ctx context.Context, _ clusterkit.FencingToken) error {
+				return saveAfter(ctx, 3*time.Second)
+			})
+		})
+		key = c.keyOn(1)
+		eventually(t, "the jobs to start", func() bool { return running.Load() == jobs })
+		isSplitting.Store(true)
+		defer isSplitting.Store(false)
+		must(t, c.Node(0).Admin().SplitPartitions(t.Context(), 12))
+		if saved.Load() != jobs {
+			t.Errorf("%d of %d jobs have saved", saved.Load(), jobs)
+		}
+		eventually(t, "the jobs to start again", func() bool { return running.Load() == 12+1 })
+	})
+}
+
+func TestSplit_ServesRequestsWhileItWaitsForAHangingJob(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		const grace = 3 * time.Second
+		c := newOwnerCluster(t, 3, func(ck *clusterkit.ClusterKit) {
+			declareSplittableStore(ck, func() {})
+			serve := func(_ http.ResponseWriter, r *http.Request) {
+				if time.Sleep(time.Second); r.Context().Err() != nil {
+					t.Error("the split has canceled a request")
+				}
+			}
+			ck.Mount(ck.Route("work", queryKey, http.HandlerFunc(serve)))
+		})
+		_, starts := c.declareSingleton(func(context.Context, int) error {
+			<-t.Context().Done()
+			return nil
+		}, clusterkit.WithGracePeriod(grace))
+		nextStart(t, starts)
+		began, split := time.Now(), make(chan error, 1)
+		go func() { split <- c.Node(0).Admin().SplitPartitions(t.Context(), 12) }()
+		for request := "GET /work?key=" + c.keyOn(2); len(split) == 0; {
+			sent := time.Now()
+			wantReply(t, c.send(2, request, ""), 200, "")
+			if took := time.Since(sent); took > 1100*time.Millisecond {
+				t.Errorf("a request of one second has taken %v", took)
+			}
+		}
+		must(t, <-split)
+		if took := time.Since(began); took < grace || took > 2*grace {
+			t.Errorf("the split has taken %v, want the job's grace period of %v", took, grace)
+		}
 	})
 }
 

@@ -7,8 +7,8 @@ import "errors"
 // Its stage changes only through [Move.Next]. The rule is this. A move first gives the target a copy, if it needs one.
 // It then takes away what the source has, one thing at a time: its jobs and routed requests, its right to write, and
 // its replica. Each stage waits for one acknowledgement, and a move skips the stages in which it has nothing to take.
-// It can be aborted until the source starts leaving. A split is a move of the role to the same node, which waits in
-// StageDrained until all other partitions have stopped writing too.
+// It can be aborted until the source starts leaving. A split is a move of the role to the same node, for all partitions
+// together: each waits in StageRelease until all have ended their jobs, and in StageDrained until none writes.
 //
 //	Started           Copied           Released          Revoked           Settled
 //	───────▶ prepare ───────▶ release ─────────▶ revoke ────────▶ settle ─────────▶ (no move)
@@ -36,6 +36,8 @@ type Move struct {
 	RoleOnly bool
 	// Stage is the current stage.
 	Stage MoveStage
+	// JobsEnded reports whether the primary has acknowledged StageRelease of a split.
+	JobsEnded bool `json:",omitempty"`
 	// Reason is the reason why the move was started.
 	Reason MoveReason
 }
@@ -109,7 +111,7 @@ func (m *Move) Next(event MoveEvent, source MoveSource) (MoveStage, bool) {
 	case !m.Allows(event):
 		return m.Stage, false
 	case event == MoveStarted && m.IsSplit():
-		return StageRevoke, true // Jobs and requests continue, because the primary stays the same.
+		return StageRelease, true
 	case event == MoveStarted && m.To != "" && !m.RoleOnly:
 		return StagePrepare, true
 	case event == MoveReleased:
@@ -142,6 +144,9 @@ func (m *Move) IsSplit() bool { return m.RoleOnly && m.From == m.To }
 // IsReleasing reports whether the move is in StageRelease. m may be nil.
 func (m *Move) IsReleasing() bool { return m != nil && m.Stage == StageRelease }
 
+// AwaitsRelease reports whether the primary has yet to acknowledge StageRelease. m may be nil.
+func (m *Move) AwaitsRelease() bool { return m.IsReleasing() && !m.JobsEnded }
+
 // HasRevoked reports whether the move has taken the primary's right to write. m may be nil.
 func (m *Move) HasRevoked() bool {
 	return m != nil && (m.Stage == StageRevoke || m.Stage == StageDrained)
@@ -155,8 +160,6 @@ func (m *Move) Validate() error {
 	switch {
 	case m.Stage < StagePrepare || m.Stage > StageSettle:
 		return errors.New("has " + m.Stage.String())
-	case m.IsSplit() && !m.HasRevoked():
-		return errors.New("is part of a split, but is in stage " + m.Stage.String())
 	case !m.IsSplit() && m.Stage == StageDrained:
 		return errors.New("is drained, but is not part of a split")
 	case m.RoleOnly && !m.IsHandingOver():

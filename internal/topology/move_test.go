@@ -51,7 +51,8 @@ func TestMove_Next(t *testing.T) {
 		{"role", role, StageNone, MoveStarted, ". . revoke release"},
 		{"role", role, StageRelease, MoveReleased, ". . . revoke"},
 		{"role", role, StageRevoke, MoveRevoked, "done done . ."},
-		{"split", split, StageNone, MoveStarted, ". . revoke revoke"},
+		{"split", split, StageNone, MoveStarted, ". . release release"},
+		{"split", split, StageRelease, MoveReleased, ". . revoke revoke"},
 		{"split", split, StageRevoke, MoveRevoked, ". . drained drained"},
 		{"split", split, StageDrained, MoveSplit, ". . done done"},
 		{"split", split, StageDrained, MoveAborted, ". . done done"},
@@ -106,7 +107,7 @@ func TestMove_ValidateRejectsStagesOfOtherForms(t *testing.T) {
 		{From: "a", To: "b", Stage: StageDrained},
 		{From: "a", To: "b", RoleOnly: true, Stage: StagePrepare},
 		{From: "a", To: "b", RoleOnly: true, Stage: StageSettle},
-		{From: "a", To: "a", RoleOnly: true, Stage: StageRelease},
+		{From: "a", To: "a", RoleOnly: true, Stage: StageSettle},
 	} {
 		if move.Validate() == nil {
 			t.Errorf("%+v is valid", move)

@@ -119,7 +119,7 @@ func (p *Partition) State(replicationFactor int) PartitionState {
 type Splitting struct {
 	// Session is the Raft index at which the split started.
 	Session uint64
-	// Remaining is the number of partitions whose primary may still be writing.
+	// Remaining is the number of partitions whose primary has yet to end its jobs, and then its writes.
 	Remaining int
 }
 

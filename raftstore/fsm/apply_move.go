@@ -192,8 +192,12 @@ func (c Ack) applyReleased(d *draft, p *topology.Partition) Outcome {
 	if !c.isFromSourceOf(p.Move) {
 		return conflict(reasonStaleMove)
 	}
-	if !p.Move.Allows(topology.MoveReleased) {
-		return unchanged("the primary is already revoked")
+	if !p.Move.AwaitsRelease() {
+		return unchanged("the primary has already released its jobs and requests")
+	}
+	if p.Move.IsSplit() {
+		d.mutablePartition(c.Partition).Move.JobsEnded = true
+		return d.countSplitAck(d.revokeForSplit)
 	}
 	d.advanceMove(d.mutablePartition(c.Partition), topology.MoveReleased)
 	return changed()

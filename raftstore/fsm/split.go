@@ -13,6 +13,10 @@ import (
 // Writes must stop while nodes split their data. Split therefore starts a move of each primary role to its own node,
 // which revokes the primary. The last AckRevoked completes the split.
 //
+// Requests continue, because the primary stays the same. Jobs usually do too, until the new epoch cancels them. But an
+// OnTransition hook demotes the store, so they must end before it. A canceled job may save to any partition, so no
+// primary is revoked until the last AckReleased.
+//
 // A split requires that every replica is in-sync or lagging, and that no move is in progress. A primary acknowledges
 // only after its lagging replicas have its whole log. The split is aborted as soon as a replica must copy again, or one
 // of its moves is aborted.
@@ -59,7 +63,24 @@ func (c Split) apply(d *draft) Outcome {
 			topology.Move{From: p.Primary, To: p.Primary, RoleOnly: true, Reason: topology.ReasonSplit})
 	}
 	d.next.Splitting = &topology.Splitting{Session: d.index, Remaining: count}
+	if !slices.ContainsFunc(d.next.Nodes, endsJobsForSplit) {
+		d.revokeForSplit()
+	}
 	return changed()
+}
+
+// endsJobsForSplit reports whether n runs jobs, and has a hook that a split calls to demote their store.
+func endsJobsForSplit(n *topology.Node) bool {
+	isJob := func(w topology.Workload) bool { return w.Kind != topology.WorkloadRoute }
+	return n.Hooks&topology.HookTransition != 0 && slices.ContainsFunc(n.Workloads, isJob)
+}
+
+// revokeForSplit revokes the primaries of all partitions.
+func (d *draft) revokeForSplit() {
+	for i := range d.next.Partitions {
+		d.advanceMove(d.mutablePartition(i), topology.MoveReleased)
+	}
+	d.next.Splitting = &topology.Splitting{Session: d.next.Splitting.Session, Remaining: len(d.next.Partitions)}
 }
 
 // splitBlocker returns the reason why p cannot be split, or "" if it has a primary and only complete,
@@ -92,11 +113,16 @@ func (d *draft) markDrained(partition int) Outcome {
 		return unchanged("the primary has already stopped writing")
 	}
 	d.advanceMove(d.mutablePartition(partition), topology.MoveRevoked)
+	return d.countSplitAck(d.completeSplit)
+}
+
+// countSplitAck counts the acknowledgement of one partition, and calls next if it was the last one of its stage.
+func (d *draft) countSplitAck(next func()) Outcome {
 	split := *d.next.Splitting
 	split.Remaining--
 	d.next.Splitting = &split
 	if split.Remaining == 0 {
-		d.completeSplit()
+		next()
 	}
 	return changed()
 }
@@ -153,26 +179,26 @@ func isSplitting(p *topology.Partition) bool { return p.Move != nil && p.Move.Is
 
 // checkSplit verifies that either all partitions or none are being split, and that t.Splitting agrees with them.
 func checkSplit(t *topology.Topology, report reportFunc) {
-	splitting, writing := 0, 0
+	splitting, awaited := 0, 0
 	for _, p := range t.Partitions {
 		if p == nil || !isSplitting(p) {
 			continue
 		}
 		splitting++
-		if p.Move.Stage != topology.StageDrained {
-			writing++
+		if p.Move.AwaitsRelease() || p.Move.Stage == topology.StageRevoke {
+			awaited++
 		}
 	}
 	split := t.Splitting
 	consistent := splitting == 0
 	if split != nil {
-		consistent = splitting == len(t.Partitions) && writing == split.Remaining && writing > 0 &&
+		consistent = splitting == len(t.Partitions) && awaited == split.Remaining && awaited > 0 &&
 			split.Session <= t.Version
 	}
 	switch {
 	case !consistent:
-		report("%d of %d partitions are being split and %d are not drained, but Splitting is %+v",
-			splitting, len(t.Partitions), writing, split)
+		report("%d of %d partitions are being split and %d have yet to acknowledge, but Splitting is %+v",
+			splitting, len(t.Partitions), awaited, split)
 	case t.SplitAt > t.Version:
 		report("SplitAt %d is above the topology's version %d", t.SplitAt, t.Version)
 	}
