@@ -276,6 +276,11 @@ var mutations = []mutation{
 		edits:  []edit{{"replica/internal/machine/verdict/verdict.go", "= isSpoiled &&", "= false && isSpoiled &&"}},
 		cell:   "synced-machines/rollout-erases/2-nodes", symptom: "until the new processes are ready",
 	},
+	{
+		defect: "nothing checks the build that follows a new checksum version",
+		edits:  []edit{{"replica/internal/machine/verdict/survey.go", "return Baseline", "return Uncompared"}},
+		cell:   "memory-machines/rollout-during-trial/2-nodes", symptom: "want only the first",
+	},
 }
 
 // TestMutations shows that the checks of the matrix can fail. For each defect, it compiles the library with a fix
