@@ -30,7 +30,7 @@ const (
 	// StagePrepare waits for the target, a learner, to copy the partition.
 	StagePrepare MoveStage = iota + 1
 	// StageRelease waits for the source, which is the primary, to end its jobs and routed requests. It serves until
-	// then, because they may write to the partition. A split waits only for jobs, but for those of all partitions.
+	// then, because they may write to the partition. A split ends only jobs, and waits for those of all partitions.
 	StageRelease
 	// StageRevoke waits for the source, which is the primary, to stop accepting writes. The target is in-sync.
 	StageRevoke

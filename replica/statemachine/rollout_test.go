@@ -305,7 +305,7 @@ func withChecksumVersion2(b binary) binary {
 	return b
 }
 
-func TestRollout_HaltsDuringTheTrialOfANewChecksum(t *testing.T) {
+func TestRollout_HaltsDuringTheTrialOfAnotherChecksum(t *testing.T) {
 	runRollouts(t, []int{2, 3}, func(t *testing.T, r *rollout) {
 		r.wantDeployed(withChecksumVersion2(binary{id: 5}), r.Running()...)
 		r.wantDeployed(withChecksumVersion2(soundBinary), r.Running()...)
@@ -323,7 +323,7 @@ func TestRollout_HaltsDuringTheTrialOfANewChecksum(t *testing.T) {
 	})
 }
 
-func TestRollback_OfAFaultyBuildWithANewChecksumGetsThrough(t *testing.T) {
+func TestRollback_OfAFaultyBuildWithAnotherChecksumGetsThrough(t *testing.T) {
 	runRollouts(t, []int{3}, func(_ *testing.T, r *rollout) {
 		r.wantDeployed(withChecksumVersion2(doublingBinary), r.Running()...)
 		r.awaitReported(topology.ProblemMachineSetAside, r.Running()...)
