@@ -42,7 +42,7 @@ func (a Admin) Uncordon(ctx context.Context, nodeID string) error {
 	return a.operator.Operate(ctx, fsm.SetIntent{Node: nodeID})
 }
 
-// Drain moves a node's primary roles and then its replicas to other nodes. It returns when the node
+// Drain moves a node's replicas and primary roles to other nodes. It returns when the node
 // holds nothing. If progress is not nil, Drain calls it on the caller's goroutine after each change.
 //
 // If ctx is done first, the error reports what remains, and the drain continues until Uncordon.

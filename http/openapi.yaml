@@ -142,7 +142,7 @@ paths:
         "503": {$ref: "#/components/responses/Error"}
     post:
       security: [{token: []}]
-      summary: Move all primary roles, and then all replicas, to other nodes
+      summary: Move all replicas and primary roles to other nodes
       parameters: [{$ref: "#/components/parameters/id"}]
       responses:
         "200": {$ref: "#/components/responses/Done"}

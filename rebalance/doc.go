@@ -37,10 +37,10 @@
 //	placement     assign replicas to partitions that have none
 //	housekeeping  update suspensions, announced restarts, pauses and node records
 //	moves         complete or abort the moves in flight
-//	handover      move primaries off nodes that drain, restart or are unfit; copies no data
+//	handover      move primaries off nodes that restart, are unfit or cannot drain; copies no data
 //	urgent        copy partitions that refuse writes, or that keep a new node from being ready; throttled separately
 //	healing       restore the replica count, least replicated partition first; throttled
-//	drain         move replicas off draining nodes; throttled
+//	drain         move replicas off draining nodes, each with its role; throttled
 //	balance       even out replicas; throttled
 //	work          move primaries to replicas that declare their singleton, or that are not suspended
 //	relief        while copies remain, give primary roles to the nodes below their share; see relief.go

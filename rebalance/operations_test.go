@@ -26,20 +26,11 @@ func newBalancedCluster(t *testing.T, partitions, rf, nodes int) *simCluster {
 
 func (sim *simCluster) load(i int) topology.Load { return sim.topo.Public().Loads()[nodeID(i)] }
 
-func TestDrain_MovesPrimariesFirst(t *testing.T) {
+func TestDrain_CopiesEachReplicaOnce(t *testing.T) {
 	t.Parallel()
 	sim := newBalancedCluster(t, 64, 3, 5)
 	held := sim.load(1).Replicas
 	sim.apply(fsm.SetIntent{Node: nodeID(1), Intent: topology.IntentDrain})
-	out := sim.plan()
-	for _, c := range out.Commands {
-		if m, ok := c.(fsm.MoveStart); !ok || !m.RoleOnly || m.From != nodeID(1) || m.Reason != topology.ReasonDrain {
-			t.Fatalf("got %+v, want only primary moves off the draining node", c)
-		}
-	}
-	if len(out.Commands) != sim.load(1).Primaries {
-		t.Errorf("got %d primary moves, want %d", len(out.Commands), sim.load(1).Primaries)
-	}
 	sim.converge()
 	if l := sim.load(1); l.Replicas != 0 || sim.copies != held {
 		t.Errorf("drained node holds %+v after %d copies, want nothing after %d", l, sim.copies, held)

@@ -98,7 +98,8 @@ func (b *primaryBalancer) sortBusiestFirst(moves []primaries.Move) {
 	slices.SortStableFunc(moves, func(m, n primaries.Move) int { return cmp.Compare(levels[n], levels[m]) })
 }
 
-// orderForRelief puts the preferred copies first in s.diffs. Others that replace a primary come last.
+// orderForRelief puts the preferred copies first in s.diffs, and those that relieve a draining primary.
+// Others that replace a primary come last.
 func (s *scheduler) orderForRelief() {
 	preferred, rank := s.model.problem.Preferred, make(map[int]int)
 	for i, c := range preferred {
@@ -113,6 +114,8 @@ func (s *scheduler) orderForRelief() {
 		case at >= 0:
 			d.add[0], d.add[at] = d.add[at], d.add[0]
 			d.priority = len(preferred) - rank[d.Index]
+		case s.topo.Node(d.Primary).Draining():
+			d.priority = 1
 		case slices.Contains(d.drop, d.Primary):
 			d.priority = -1
 		}

@@ -249,6 +249,9 @@ func planNewMoves(in *Input, out *Output) []fsm.Command {
 	if s.expectsJoin = in.expectsJoin(out); !s.expectsJoin && !in.isQuietAfterFailure(out) {
 		s.earlyMoves = earlyMoves
 	}
+	if handovers := s.planDrainHandovers(out); len(handovers) > 0 {
+		return handovers
+	}
 	s.healUrgent(urgentForWrites)
 	if len(s.cmds) == 0 {
 		s.healUrgent(urgentForNewcomer)

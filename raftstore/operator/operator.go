@@ -131,7 +131,7 @@ type DrainProgress struct {
 	Primaries, Replicas int
 }
 
-// Drain moves a node's primary roles and then its replicas to other nodes, and waits until it is empty.
+// Drain moves a node's replicas and primary roles to other nodes, and waits until it is empty.
 // If progress is not nil, Drain calls it whenever the counts change.
 func (o *Operator) Drain(ctx context.Context, nodeID string, progress func(DrainProgress)) error {
 	if err := o.Operate(ctx, fsm.SetIntent{Node: nodeID, Intent: topology.IntentDrain}); err != nil {
