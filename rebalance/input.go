@@ -159,6 +159,10 @@ const (
 	factEvidencePaused
 	// factPhase: the node has a suspension. Label is its phase. In a trial, Session is the epoch of its partition.
 	factPhase
+	// factUnfit: the incarnation is or was unfit. Its age, up to factRecovered, is the sum of those periods.
+	factUnfit
+	// factRecovered: the incarnation is no longer unfit, but its probation has not ended.
+	factRecovered
 	// factFailedHandover: a handover from the incarnation has timed out. Duration is how long optional moves wait.
 	factFailedHandover
 )
@@ -239,6 +243,12 @@ func Observe(m Memory, t *topology.Topology, now time.Duration) Memory {
 		incarnation := n.Process()
 		if n.Suspension.Phase != "" {
 			record(phaseFact(t, n))
+		}
+		if n.Suspension.IsUnfit() {
+			next[unfitFact(n)] = now - m.unfitTime(n, now)
+		} else if _, wasUnfit := m[unfitFact(n)]; wasUnfit && n.Suspension.Phase != "" {
+			record(unfitFact(n))
+			record(recoveredFact(n))
 		}
 		if n.State == topology.NodeDown {
 			record(downFact(n))

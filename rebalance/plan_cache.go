@@ -44,7 +44,8 @@ func (c *planCache) isValid(in *Input) bool {
 func isSteadyState(m Memory) bool {
 	for f := range m {
 		switch f.Kind {
-		case factLeading, factActive, factJoined, factDeclared, factFastCopies, factCooldown, factPhase, factFailures:
+		case factLeading, factActive, factJoined, factDeclared, factFastCopies, factCooldown, factPhase, factFailures,
+			factUnfit, factRecovered:
 		default:
 			return false
 		}

@@ -69,6 +69,9 @@ func newPlacementModel(in *Input) *placementModel {
 	}
 	m.barNodesWithoutRoom(t)
 	m.barNodesWithoutStore(t)
+	for _, n := range m.nodes {
+		m.replaceUnfitReplicas(in, m.index[n.ID])
+	}
 	m.constrainByWork(t)
 	return m
 }
@@ -234,6 +237,8 @@ func planNewMoves(in *Input, out *Output) []fsm.Command {
 		if in.isExpectedBack(n) {
 			out.replanAfter(healDelay(in, n) - in.age(downFact(n)))
 			out.replanAfter(timeToReturn(in, n) - in.age(downFact(n)))
+		} else if n.Zone != "" && n.Suspension.IsUnfit() {
+			out.replanAfter(in.Settings.HealAfter - in.Memory.unfitTime(n, in.Now))
 		}
 	}
 	model := newPlacementModel(in)
