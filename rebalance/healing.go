@@ -4,6 +4,7 @@ import (
 	"time"
 
 	"github.com/skshohagmiah/clusterkit/internal/topology"
+	"github.com/skshohagmiah/clusterkit/raftstore/fsm"
 )
 
 // When healing starts
@@ -12,11 +13,11 @@ import (
 // node must copy all its partitions again anyway. Unless the user has set HealAfter, the planner starts to replace
 // such a node 2 s after its failure. Everything else still waits for the minute.
 //
-// Suppose that such a node crashes every 20 s. Its replicas would move away and back forever. From its third failure
-// on, they therefore only move away: healing starts immediately, continues when the node returns, and the node gets
-// no new replicas. That ends when it has run for twice as long as between any two of those failures, within the
-// limits of flapWindow and crashLoopGap. A suspension for flapping cannot do this, because it misses slower loops and
-// ends with the DataDir. If the cluster cannot spare the node, it goes back to waiting a minute instead.
+// Suppose that such a node crashes every 20 s. Its replicas would move away and back forever. After its third crash
+// they therefore only move away: healing starts immediately, continues when the node returns, and the node gets no new
+// replicas. That ends when it has run for a minute, and takes longer each time that it crashes after such a wait.
+// A suspension for flapping cannot do this, because it counts network cuts, misses slower loops and ends with the
+// DataDir. If the cluster cannot spare the node, it goes back to waiting a minute instead.
 
 const (
 	// earlyHealDelay lets a supervisor restart the process, and lets the leader see all of a mass failure.
@@ -40,9 +41,9 @@ func healDelay(in *Input, n *topology.Node) time.Duration {
 	switch {
 	case !in.mayHealEarly || !copiesAllOnReturn(n) || isPlannedStop(n) || wasPaused:
 		return timeToReturn(in, n)
-	case in.crashLooping[n.ID] && !in.excluded[n.ID]:
+	case in.crashLooping[n.ID] > 0 && in.excluded[n.ID] == 0:
 		return timeToReturn(in, n)
-	case in.excluded[n.ID] && n.Reason != topology.DownSilence: // A short cut is no reason to empty a node.
+	case in.excluded[n.ID] > 0 && n.Reason != topology.DownSilence: // A short cut is no reason to empty a node.
 		return 0
 	}
 	return earlyHealDelay
@@ -69,40 +70,71 @@ func (in *Input) isExpectedBack(n *topology.Node) bool {
 	return n.State == topology.NodeDown && !n.Draining() && in.age(downFact(n)) < timeToReturn(in, n)
 }
 
-// countFailure updates the factFailures of a node that has failed after running for the given time.
-func countFailure(m Memory, nodeID string, uptime, now time.Duration) {
-	next := fact{Kind: factFailures, Label: nodeID, Session: 1}
-	for f := range m {
-		if f.Kind == factFailures && f.Label == nodeID {
-			next.Session, next.Duration = f.Session+1, max(f.Duration, uptime)
-			delete(m, f)
-		}
+// failureFact returns the factFailure of a node that has just failed.
+func failureFact(n *topology.Node) fact {
+	if n.State == topology.NodeActive { // Its process or its store has already been replaced.
+		return fact{Kind: factFailure, Label: n.ID}
 	}
-	m[next] = now
+	return fact{Kind: factFailure, Label: n.ID, Incarnation: n.Process()}
 }
 
-// findCrashLoops returns the IDs of the nodes that keep failing.
-func findCrashLoops(in *Input, out *Output) map[string]bool {
-	looping := make(map[string]bool)
-	for f := range in.Memory {
-		if f.Kind != factFailures || f.Session < flapThreshold || !in.mayHealEarly {
+// countCrashes resolves the failures of the nodes that have returned. If the same process returns, it was only cut off.
+func countCrashes(m Memory, t *topology.Topology, now time.Duration) {
+	for failure, failedAt := range m {
+		if failure.Kind != factFailure || !t.Active(failure.Label) {
 			continue
 		}
-		n := in.Topology.Node(f.Label)
-		if n != nil && !in.hasHeldFor(activeFact(n), min(max(flapWindow, 2*f.Duration), crashLoopGap), out) {
-			looping[n.ID] = true
+		delete(m, failure)
+		if t.Node(failure.Label).Process() == failure.Incarnation {
+			continue
+		}
+		next := fact{Kind: factCrashes, Label: failure.Label, Session: 1}
+		for f, returnedAt := range m {
+			if f.Kind == factCrashes && f.Label == next.Label {
+				delete(m, f)
+				next.Session, next.Duration = f.Session+1, f.Duration
+				if next.Session >= flapThreshold && failedAt-returnedAt >= f.Duration {
+					next.Duration = min(max(flapWindow, relapseFactor*f.Duration), crashLoopGap)
+				}
+			}
+		}
+		m[next] = now
+	}
+}
+
+// findCrashLoops returns the IDs of the nodes that keep crashing, and how much longer each has to run.
+func findCrashLoops(in *Input, out *Output) map[string]time.Duration {
+	waits := make(map[string]time.Duration)
+	for f := range in.Memory {
+		if f.Kind != factCrashes || f.Duration == 0 || !in.mayHealEarly {
+			continue
+		}
+		if n := in.Topology.Node(f.Label); n != nil && n.State == topology.NodeDown {
+			waits[n.ID] = f.Duration
+		} else if n != nil && !in.hasHeldFor(f, f.Duration, out) {
+			waits[n.ID] = f.Duration - in.age(f)
 		}
 	}
-	return looping
+	return waits
+}
+
+// planExclusions copies in.excluded to the topology, where the health of every node can show it.
+func planExclusions(in *Input) (cmds []fsm.Command) {
+	for _, n := range in.Topology.Nodes {
+		if wait := in.excluded[n.ID]; n.State == topology.NodeActive && (wait > 0) != (n.ExcludedUntil != 0) {
+			cmds = append(cmds, fsm.SetExclusion{Node: n.ID, Incarnation: n.Incarnation, Wait: wait})
+		}
+	}
+	return cmds
 }
 
 // canSpareNodes reports whether the other nodes can take all replicas of the given ones. They must suffice for the
 // replication factor and its zones, and be at least two thirds of the nodes, so that their data grows by at most half.
-func canSpareNodes(t *topology.Topology, nodeIDs map[string]bool) bool {
+func canSpareNodes(t *topology.Topology, nodeIDs map[string]time.Duration) bool {
 	others, otherZones, allZones := 0, make(map[string]bool), make(map[string]bool)
 	for _, n := range t.Nodes {
 		switch {
-		case nodeIDs[n.ID]:
+		case nodeIDs[n.ID] > 0:
 			allZones[n.Zone] = true
 		case n.CanTakeReplicas() && n.Stays():
 			others++

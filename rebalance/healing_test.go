@@ -3,6 +3,7 @@ package rebalance
 import (
 	"fmt"
 	"slices"
+	"strings"
 	"testing"
 	"time"
 
@@ -211,9 +212,10 @@ func (l crashLoop) play(sim *simCluster, node, crashes int) int {
 func TestCrashLoop_CopiesEnd(t *testing.T) {
 	t.Parallel()
 	const s = time.Second
-	for _, loop := range []crashLoop{
-		{s / 4, s, 0}, {s / 4, 10 * s, 5 * s}, {3 * s, s, 5 * s}, {5 * s, 5 * s, 0}, {10 * s, 30 * s, 5 * s},
-		{62 * s, 10 * s, 5 * s}, {300 * s, 10 * s, 0}, {10 * s, 120 * s, 0}, {10 * s, 3000 * s, 0},
+	for loop, want := range map[crashLoop]time.Duration{
+		{s / 4, s, 0}: time.Minute, {s / 4, 10 * s, 5 * s}: time.Minute, {3 * s, s, 5 * s}: time.Minute,
+		{5 * s, 5 * s, 0}: time.Minute, {10 * s, 30 * s, 5 * s}: time.Minute, {62 * s, 10 * s, 5 * s}: time.Minute,
+		{300 * s, 10 * s, 0}: time.Minute, {10 * s, 120 * s, 0}: 4 * time.Minute, {10 * s, 3000 * s, 0}: time.Hour,
 	} {
 		t.Run(fmt.Sprint(loop.down, loop.up, loop.copyTime), func(t *testing.T) {
 			t.Parallel()
@@ -224,10 +226,48 @@ func TestCrashLoop_CopiesEnd(t *testing.T) {
 				t.Errorf("got %d more copies, and %d partitions lack a replica", later, sim.underReplicated())
 			}
 			wait := sim.timeUntil(func() bool { return len(sim.partitionsOn(3)) == 9 })
-			if want := min(max(time.Minute, 2*loop.up), time.Hour); loop.up+wait != want {
+			if loop.up+wait != want {
 				t.Errorf("the node has its share after running for %v, want %v", loop.up+wait, want)
 			}
 		})
+	}
+}
+
+func TestCrashLoop_WaitsAMinuteAtFirstAndShowsInHealth(t *testing.T) {
+	t.Parallel()
+	sim := newSettledCluster(t, 4, withStorage(topology.StorageVolatile))
+	crashLoop{down: 5 * time.Second, up: 4 * time.Minute}.play(sim, 3, flapThreshold-1)
+	for _, want := range []time.Duration{time.Minute, 4 * time.Minute} {
+		crashLoop{down: 5 * time.Second}.play(sim, 3, 1)
+		end := time.UnixMilli(sim.topo.Node(nodeID(3)).Since).Add(want).UTC().Format(time.RFC3339)
+		sim.converge()
+		if got := sim.health().Problems; len(got) != 1 || !strings.HasSuffix(got[0].Message, end) {
+			t.Errorf("got the problems %v, want a wait until %s", got, end)
+		}
+		if got := sim.timeUntil(func() bool { return len(sim.partitionsOn(3)) == 9 }); got != want {
+			t.Errorf("the node has its share after %v, want %v", got, want)
+		}
+		if got := sim.health().Problems; len(got) > 0 {
+			t.Errorf("got the problems %v after the wait", got)
+		}
+	}
+}
+
+func TestCrashLoop_CutsDoNotCount(t *testing.T) {
+	t.Parallel()
+	for _, reason := range []topology.DownReason{topology.DownSilence, topology.DownCrash} {
+		sim := newSettledCluster(t, 4, withStorage(topology.StorageVolatile))
+		process := *sim.topo.Node(nodeID(3))
+		for i := range flapThreshold + 1 {
+			sim.failTogether(reason, 3)
+			sim.runFor(3*time.Second, -1)
+			sim.customize = func(_ int, n *topology.Node) { *n = process }
+			sim.join(3)
+			sim.runFor(40*time.Second, -1)
+			if got := len(sim.partitionsOn(3)); got != 9 {
+				t.Fatalf("%s: the node has %d replicas after %d cuts, want 9", reason, got, i+1)
+			}
+		}
 	}
 }
 

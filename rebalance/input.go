@@ -68,9 +68,9 @@ type Input struct {
 	limits copyLimits      // derived from Settings and Memory by Plan
 	urgent map[int]urgency // by partition; derived by Plan
 
-	mayHealEarly bool            // whether Settings.HealAfter was unset; derived by Plan
-	crashLooping map[string]bool // by node ID; derived by Plan
-	excluded     map[string]bool // crashLooping if the replicas of those nodes only move away, and otherwise nil
+	mayHealEarly bool // whether Settings.HealAfter was unset; derived by Plan
+	// Plan derives crashLooping with findCrashLoops. excluded is the same if those nodes can be spared, or else nil.
+	crashLooping, excluded map[string]time.Duration
 }
 
 type (
@@ -89,8 +89,6 @@ type Output struct {
 	// GossipUnreachable lists nodes that gossip reports dead but that still renew their leases. The likely
 	// cause is blocked UDP traffic, so the planner takes no action.
 	GossipUnreachable []*topology.Node
-	// CrashLooping has the IDs of the nodes that get no replicas because they keep failing.
-	CrashLooping map[string]bool
 	// AwaitingApply is true while moves wait for Input.Applied to advance.
 	AwaitingApply bool
 	// Wait is the time until the next deadline that can change the plan, or 0 if there is none.
@@ -123,9 +121,10 @@ const (
 	factActive
 	// factFlap: the node failed without an announcement. Session is the log index of its last activation.
 	factFlap
-	// factFailures: the node with the ID in Label has last failed at this time, and Session times in a row. Duration is
-	// its longest run between those failures. See healing.go.
-	factFailures
+	// factFailure: the node with the ID in Label has failed, and has not returned. See healing.go.
+	factFailure
+	// factCrashes: that node has returned from Session crashes in a row. It gets replicas after running for Duration.
+	factCrashes
 	// factRestart: the node has announced a restart but is still active. Session is the announced duration.
 	factRestart
 	// factPause: moves are paused. Session identifies the pause.
@@ -273,11 +272,13 @@ func Observe(m Memory, t *topology.Topology, now time.Duration) Memory {
 		}
 	}
 	for f, since := range m {
-		if (f.Kind == factFlap && now-since < flapWindow) || (f.Kind == factFailures && now-since < crashLoopGap) {
+		isOfCrashLoop := f.Kind == factFailure || f.Kind == factCrashes
+		if (f.Kind == factFlap && now-since < flapWindow) || (isOfCrashLoop && now-since < crashLoopGap) {
 			next[f] = since
 		}
 	}
 	recordFlaps(m, next, t, now)
+	countCrashes(next, t, now)
 	recordEvidence(m, next, t, now)
 	recordFailedHandovers(m, next, t, now)
 	recordCooldowns(m, next, t, now)

@@ -133,7 +133,7 @@ func (l *Loop) reconcile(ctx context.Context) time.Duration {
 		now := time.Since(l.start) + time.Duration(l.advanced.Load())
 		l.memory = Observe(l.memory, t, now)
 		if skipDelays {
-			maps.DeleteFunc(l.memory, func(f fact, _ time.Duration) bool { return f.Kind == factFailures })
+			maps.DeleteFunc(l.memory, func(f fact, _ time.Duration) bool { return f.Kind == factCrashes })
 		}
 		in := Input{
 			Topology:   t,
@@ -214,6 +214,10 @@ func (l *Loop) logCommand(c fsm.Command) {
 			l.config.Logger.Warn("node is down",
 				"node", f.Node, "incarnation", f.Incarnation, "reason", string(f.Reason))
 		}
+	case fsm.SetExclusion:
+		if c.Wait > 0 {
+			l.config.Logger.Warn("node keeps crashing, and gets no new replicas", "node", c.Node, "for", c.Wait)
+		}
 	case fsm.Ack:
 		l.config.Logger.Warn("copy timed out; choosing another node",
 			"partition", topology.PartitionID(c.Partition), "node", c.Node, "reason", c.Detail)
@@ -239,10 +243,6 @@ func (l *Loop) logProblems(t *topology.Topology, out Output) {
 	for _, n := range out.GossipUnreachable {
 		warn(time.Hour, n.Process(), "gossip reports a node as dead, but it renews its lease: is UDP blocked?",
 			"node", n.ID, "gossip_addr", n.GossipAddr)
-	}
-	for id := range out.CrashLooping {
-		warn(time.Hour, id, "node keeps failing, and gets no replicas until it stays up; "+
-			"after a repair, run clusterkit rebalance", "node", id)
 	}
 	for _, c := range out.Conflicts {
 		// Too few nodes are normal while a cluster forms, and the health report already shows them.

@@ -44,8 +44,8 @@ func (c *planCache) isValid(in *Input) bool {
 func isSteadyState(m Memory) bool {
 	for f := range m {
 		switch f.Kind {
-		case factLeading, factActive, factJoined, factDeclared, factFastCopies, factCooldown, factPhase, factFailures,
-			factUnfit, factRecovered:
+		case factLeading, factActive, factJoined, factDeclared, factFastCopies, factCooldown, factPhase, factFailure,
+			factCrashes, factUnfit, factRecovered:
 		default:
 			return false
 		}

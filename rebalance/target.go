@@ -52,7 +52,7 @@ func newPlacementModel(in *Input) *placementModel {
 		m.nodes = append(m.nodes, n)
 		m.problem.Nodes = append(m.problem.Nodes, placement.Node{
 			Key: n.ID, Zone: n.Zone, Weight: n.Weight,
-			Cordoned: missesWrites || slow[n.ID] || in.excluded[n.ID] || !n.CanTakeReplicas() || !n.Stays(),
+			Cordoned: missesWrites || slow[n.ID] || in.excluded[n.ID] > 0 || !n.CanTakeReplicas() || !n.Stays(),
 		})
 	}
 	m.problem.ReplicationFactor = t.Config.ReplicationFactor

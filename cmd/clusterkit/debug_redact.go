@@ -36,7 +36,7 @@ var (
 	// publicProblems are the kinds of problems whose message and advice have only such texts. In contrast, "paused"
 	// quotes a note, "uneven_load" a key, and "not_reporting" an error.
 	publicProblems = wordSet(`
-		no_quorum offline too_few_in_sync no_intact_replica node_down suspended disconnected recovering
+		no_quorum offline too_few_in_sync no_intact_replica node_down crash_loop suspended disconnected recovering
 		under_replicated copy_failed falling_behind mismatch damaged rebuilding no_room low_space unfinished_restore
 		undeclared job_failing hook_failing hook_slow job_waiting forwards_failing replication_failing writes_failed
 		machine_stopped machine_blocked machine_save_failing machine_copy_failing machine_differs machine_undeclared

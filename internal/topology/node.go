@@ -111,6 +111,8 @@ type Node struct {
 	RestartTTL time.Duration `json:",omitempty"`
 	// Suspension says why roles avoid the node. A restart clears it, unless a flapping node has failed again.
 	Suspension Suspension `json:",omitzero"`
+	// ExcludedUntil is when a node in a crash loop gets replicas again, or 0. Like Since, it is only for display.
+	ExcludedUntil int64 `json:",omitempty"`
 	// Impairment is the fault that this incarnation has reported about itself, which suspends it. While its disk is
 	// full, it also gets no new replicas and loses those that stay out of sync.
 	Impairment Impairment `json:",omitempty"`

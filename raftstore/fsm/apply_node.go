@@ -129,6 +129,7 @@ func (d *draft) newNodeRecord(n topology.Node) *topology.Node {
 	n.Impairment = topology.ImpairmentNone
 	n.Problems = nil
 	n.Suspension = topology.Suspension{}
+	n.ExcludedUntil = 0
 	n.RecoveredIndex = 0
 	n.DamageFound = 0
 	n.DamageRepaired = 0
@@ -168,6 +169,7 @@ func (d *draft) updateNodeRecord(n, old *topology.Node) Outcome {
 	n.Since = old.Since
 	n.RestartTTL = old.RestartTTL
 	n.Problems = old.Problems
+	n.ExcludedUntil = old.ExcludedUntil
 	n.RecoveredIndex = old.RecoveredIndex
 	n.ReportsPositions = old.ReportsPositions // An election in progress depends on it.
 	d.putNode(n)

@@ -129,6 +129,7 @@ var commandsByKind = map[string]Command{
 	"expect_restart":   ExpectRestart{},
 	"remove_node":      RemoveNode{},
 	"set_suspension":   SetSuspension{},
+	"set_exclusion":    SetExclusion{},
 	"pause_moves":      PauseMoves{},
 	"resume_moves":     ResumeMoves{},
 	"reset_replica":    ResetReplica{},

@@ -96,6 +96,7 @@ func sampleCommands() []Command {
 		PublishRestore{ID: "r", SealedAt: 7},
 		DiscardRestore{ID: "r"},
 		DropTable{Name: "users", Created: 3},
+		SetExclusion{Node: "node-1", Incarnation: 2, Wait: time.Minute},
 	}
 }
 

@@ -2,6 +2,7 @@ package fsm
 
 import (
 	"reflect"
+	"time"
 
 	"github.com/skshohagmiah/clusterkit/internal/topology"
 )
@@ -36,4 +37,23 @@ func (d *draft) setSuspension(n *topology.Node, s topology.Suspension) {
 	}
 	s.Partitions = append([]int(nil), s.Partitions...) // nil if empty, as in a snapshot
 	n.Suspension = s
+}
+
+// SetExclusion sets Node.ExcludedUntil to the end of Wait, or clears it if Wait is 0. Only the leader proposes it.
+type SetExclusion struct {
+	Node        string
+	Incarnation uint64
+	Wait        time.Duration `json:",omitempty"`
+}
+
+func (c SetExclusion) apply(d *draft) Outcome {
+	if !d.isActiveIncarnation(c.Node, c.Incarnation) {
+		return conflict(reasonInactiveIncarnation)
+	}
+	n := d.mutableNode(d.next.Node(c.Node))
+	n.ExcludedUntil = 0
+	if c.Wait > 0 {
+		n.ExcludedUntil = d.timestamp + c.Wait.Milliseconds()
+	}
+	return changed()
 }

@@ -35,7 +35,7 @@ func Of(t *topology.Topology, seen Observations) public.Health {
 	}
 	// Causes precede their effects. For example, a state machine that has stopped leaves the in-sync set.
 	health := summarize(countStates(t),
-		downNodes(t), suspendedNodes(t), recovering(seen), serviceProblems(t, seen),
+		downNodes(t), suspendedNodes(t), crashLoops(t), recovering(seen), serviceProblems(t, seen),
 		Offline(t), missingReplicas(t), unreliableData(t), faultyReplicas(t), noRoom(t), lowSpace(t),
 		unfinishedRestore(t), paused(t), onlyForwards(t), fewVoters(t),
 		seen.TableWarnings, conflicts(seen.Conflicts), unevenLoad(seen.Load),

@@ -127,6 +127,7 @@ var healthCases = []struct {
 		c.b.Workloads = []topology.Workload{job}
 	}},
 
+	{"healthy crash_loop@c", "until 2027-01-15T08:00:00Z", func(c *cluster) { c.c.ExcludedUntil = 1_800_000_000_000 }},
 	{"healthy node_retired@c", "", func(c *cluster) {
 		c.c.State, c.c.Reason = topology.NodeDown, topology.DownStopped
 	}},
