@@ -71,8 +71,8 @@ func NewClusterKit(o Options) (*ClusterKit, error) {
 // the signal, or 23 s inside a route. Streams get only 200 ms; see [WithStreamGracePeriod].
 //
 // Pass a nil server if the program has none, or uses only [ClusterKit.Mount] or Serve. A *grpc.Server can be the
-// server's Handler; without Security.TLS, it needs server.Protocols with SetUnencryptedHTTP2. If you run a server
-// yourself instead, stop it first, and then cancel ctx.
+// server's Handler if you turn on HTTP/2; see Serve. If you run a server yourself instead, stop it first, and then
+// cancel ctx.
 //
 // Run also ends if the node or the server does. In every case, it stops both before it returns. The error is nil
 // after ctx is done, even if the node was not ready yet, and after Stop, Leave or server.Shutdown. Run only logs an
@@ -261,14 +261,18 @@ func (c *ClusterKit) Handler() http.Handler {
 //
 //   - With Security.TLS, the listener uses the node's certificate and reloads it when the files
 //     change. TLS.HTTP decides whether clients must use TLS and present a certificate.
-//     Request.TLS is set for requests that arrive over TLS. Clients may use HTTP/2, as gRPC does, unless
-//     server.Protocols excludes it. Without Security.TLS, they need Protocols.SetUnencryptedHTTP2.
+//     Request.TLS is set for requests that arrive over TLS.
 //   - At most 10,000 connections without a client certificate stay open, or fewer if the process
 //     has a low file limit. A new connection evicts the one that has been idle longest.
 //   - A cross-origin browser request that could change state gets status 403, unless its origin is
 //     in Security.TrustedOrigins. Preflights and WebSocket handshakes reach the handler from any origin.
 //   - A request with a client certificate passes through [ClusterKit.Authenticate], so tables
 //     and [CheckAccess] apply the certificate's role.
+//
+// The server speaks only HTTP/1, unless server.Protocols asks for HTTP/2, which gRPC needs. SetUnencryptedHTTP2 turns
+// it on with and without TLS. One connection can then hold 250 MB of headers before any handler has checked its
+// credentials: 1 MB in each of 250 streams. Lower server.MaxHeaderBytes and server.HTTP2.MaxConcurrentStreams, whose
+// product is that limit. With 16 KiB and 100 streams, it is under 2 MB.
 //
 // Your handlers accept any host name, such as shop.example.com. Unlike the node's API, they are therefore not
 // protected against DNS rebinding, in which a web page points its own name at your server and then calls it through a

@@ -14,7 +14,7 @@ import (
 	"github.com/skshohagmiah/clusterkit/internal/testutil/certstest"
 )
 
-// Serve offers HTTP/2, which cannot upgrade a connection to a tunnel.
+// Serve can offer HTTP/2, which cannot upgrade a connection to a tunnel.
 func TestForwarding_WorksThroughASeedThatOffersHTTP2(t *testing.T) {
 	t.Parallel()
 	files := certstest.New(t, "node-1")
@@ -37,7 +37,9 @@ func TestForwarding_WorksThroughASeedThatOffersHTTP2(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	server := &http.Server{Handler: node.Handler()}
+	server := &http.Server{Handler: node.Handler(), Protocols: new(http.Protocols)}
+	server.Protocols.SetHTTP1(true)
+	server.Protocols.SetHTTP2(true)
 	go func() { _ = node.Serve(server, listener) }()
 	t.Cleanup(func() { _ = server.Close() })
 

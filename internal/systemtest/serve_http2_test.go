@@ -2,9 +2,11 @@ package systemtest
 
 import (
 	"context"
+	"crypto/tls"
 	"fmt"
 	"net"
 	"net/http"
+	"strings"
 	"testing"
 	"time"
 
@@ -69,7 +71,8 @@ func serveNotes(w http.ResponseWriter, r *http.Request) {
 
 func TestServe_SpeaksHTTP2WithRolesAndLimits(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
-		server := &http.Server{Handler: http.HandlerFunc(serveNotes)}
+		server := &http.Server{Handler: http.HandlerFunc(serveNotes), Protocols: new(http.Protocols)}
+		server.Protocols.SetHTTP2(true)
 		newTransport := serveTLS(t, server)
 		first := newTransport()
 		wantReply(t, sendTLS(t, first, "PUT", "/"), 403, "may not write")
@@ -96,9 +99,40 @@ func TestServe_SpeaksHTTP2WithRolesAndLimits(t *testing.T) {
 }
 
 func TestServe_OffersOnlyTheProtocolsOfTheServer(t *testing.T) {
-	bubble.Test(t, func(t *testing.T) {
-		server := &http.Server{Handler: http.HandlerFunc(serveNotes), Protocols: new(http.Protocols)}
-		server.Protocols.SetHTTP1(true)
-		wantReply(t, sendTLS(t, serveTLS(t, server)(), "GET", "/"), 200, "HTTP/1.1 http/1.1")
-	})
+	var onlyHTTP1, unencryptedHTTP2 http.Protocols
+	onlyHTTP1.SetHTTP1(true)
+	unencryptedHTTP2.SetUnencryptedHTTP2(true)
+	for name, tc := range map[string]struct {
+		protocols *http.Protocols
+		want      string
+	}{
+		"default":            {nil, "HTTP/1.1 http/1.1"},
+		"empty set":          {new(http.Protocols), "HTTP/1.1 http/1.1"},
+		"HTTP/1":             {&onlyHTTP1, "HTTP/1.1 http/1.1"},
+		"unencrypted HTTP/2": {&unencryptedHTTP2, "HTTP/2.0 h2"},
+	} {
+		t.Run(name, func(t *testing.T) {
+			bubble.Test(t, func(t *testing.T) {
+				server := &http.Server{Handler: http.HandlerFunc(serveNotes), Protocols: tc.protocols}
+				newTransport := serveTLS(t, server)
+				wantReply(t, sendTLS(t, newTransport(), "GET", "/"), 200, tc.want)
+
+				// A client can also begin to speak HTTP/2 although the handshake has not offered it.
+				insistent := newTransport()
+				dialPlain, config := insistent.DialContext, insistent.TLSClientConfig
+				insistent.Protocols, insistent.TLSClientConfig = &unencryptedHTTP2, nil
+				insistent.DialContext = func(ctx context.Context, network, addr string) (net.Conn, error) {
+					conn, err := dialPlain(ctx, network, addr)
+					if err != nil {
+						return nil, err
+					}
+					return struct{ net.Conn }{tls.Client(conn, config)}, nil
+				}
+				got := readReply((&http.Client{Transport: insistent}).Get("http://10.0.0.1:443"))
+				if isServed := got.status == http.StatusOK; isServed != strings.HasSuffix(tc.want, "h2") {
+					t.Errorf("HTTP/2 without an offer got %+v", got)
+				}
+			})
+		})
+	}
 }

@@ -31,13 +31,17 @@ func (s *Store) Listener(l net.Listener, allowPlaintext, mutual bool) net.Listen
 	return s.listener(l, allowPlaintext, s.HTTPServerConfig(mutual))
 }
 
-// ListenerFor is like Listener, but also offers HTTP/2, unless the server has turned it off. It sets server.Protocols.
+// ListenerFor is like Listener, but also offers HTTP/2 if server.Protocols asks for it. It replaces that field.
 //
 // net/http looks at the negotiated protocol only on a *tls.Conn, and Accept cannot return one before it has seen the
 // client's first byte. The server therefore takes the decrypted bytes for plaintext, and recognizes HTTP/2 by its
 // preface.
 func (s *Store) ListenerFor(server *http.Server, l net.Listener, allowPlaintext, mutual bool) net.Listener {
-	protocols := protocolsOf(server)
+	var protocols http.Protocols
+	if server.Protocols != nil {
+		protocols = *server.Protocols
+	}
+	protocols.SetHTTP1(protocols.HTTP1() || protocols == http.Protocols{}) // net/http would add HTTP/2 to an empty set.
 	protocols.SetUnencryptedHTTP2(protocols.HTTP2() || protocols.UnencryptedHTTP2())
 	server.Protocols = &protocols
 	var offered []string
@@ -48,16 +52,6 @@ func (s *Store) ListenerFor(server *http.Server, l net.Listener, allowPlaintext,
 		offered = append(offered, "http/1.1")
 	}
 	return s.listener(l, allowPlaintext, offering(s.HTTPServerConfig(mutual), offered))
-}
-
-// protocolsOf returns the protocols that a server would speak over TLS, by the rules of net/http.
-func protocolsOf(server *http.Server) (protocols http.Protocols) {
-	if server.Protocols != nil {
-		return *server.Protocols
-	}
-	protocols.SetHTTP1(true)
-	protocols.SetHTTP2(server.TLSNextProto == nil || server.TLSNextProto["h2"] != nil)
-	return protocols
 }
 
 // offering returns a configuration like that of serverConfig, which offers the given protocols through ALPN.
