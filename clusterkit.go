@@ -160,6 +160,7 @@ func (c *ClusterKit) Stop() error {
 // Shutdown returns nil if the handover was complete. ErrShutdownIncomplete names the partitions that
 // fail over without a handover, and counts the hooks that ignored the cancellation of their context.
 // It also names the partitions that no remaining node has copied in time, and a job that did not return.
+// If a job that no other node has taken over fails after its cancellation, it wraps that error.
 // Any other error is an earlier failure of the node; see Err.
 //
 // When ctx is done, Shutdown ends the handover and returns an ErrShutdownIncomplete that also wraps

@@ -112,6 +112,13 @@ func (m *Manager) CancelJobs() {
 	cancelHolds(m.holds.filter(func(h *Hold) bool { return !h.isRequest() }))
 }
 
+// HasCanceledJobs reports whether CancelJobs has been called.
+func (m *Manager) HasCanceledJobs() bool {
+	m.holds.mu.Lock()
+	defer m.holds.mu.Unlock()
+	return m.holds.refusesJobs
+}
+
 // ReleaseAll is Release for all partitions that a stopping node still has. When it returns, every hold is canceled,
 // and no other can begin.
 func (m *Manager) ReleaseAll(ctx context.Context, limits func() Limits) {

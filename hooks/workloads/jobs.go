@@ -48,6 +48,8 @@ type job struct {
 	runs map[int]*ownership.Hold
 	// calls has the history of each run that is calling the function or waiting to retry, by the same key.
 	calls map[int]*failures.Run
+	// stopErr is the latest error of a call that has failed after a stopping node had canceled its remaining jobs.
+	stopErr error
 }
 
 // Problem describes the partitions in which the job keeps failing. It returns false if there are none.
@@ -116,6 +118,9 @@ func (j *job) callUntilDone(ctx context.Context, token ownership.Token) {
 			attempt = 1
 		}
 		j.failures.Add(1)
+		if j.ownership.HasCanceledJobs() {
+			j.locked(func() { j.stopErr = fmt.Errorf("%v failed in %s: %w", j.workload, token.PartitionID, err) })
+		}
 		errorText := fmt.Sprint(err) // Unlike err.Error, this contains a panic.
 		j.locked(func() { run.Fail(time.Now(), errorText) })
 		j.logger.Warn("job failed", string(j.workload.Kind), j.workload.Name,

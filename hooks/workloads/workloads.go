@@ -12,12 +12,12 @@ package workloads
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"log/slog"
 	"net/http"
 	"slices"
 	"sync"
-	"sync/atomic"
 	"time"
 
 	"github.com/skshohagmiah/clusterkit/hooks/failures"
@@ -30,13 +30,12 @@ import (
 
 // Set holds the routes and jobs that the application has declared. It is safe for concurrent use.
 type Set struct {
-	Config     *config.Config
-	Ownership  *ownership.Manager
-	Logger     *slog.Logger
-	Go         func(func()) // starts a goroutine that Stop does not wait for
-	Router     *route.Router
-	Forwards   failures.Forwards                 // the results of the requests that Router forwards
-	unfinished atomic.Pointer[topology.Workload] // set by RecordRunningJobs
+	Config    *config.Config
+	Ownership *ownership.Manager
+	Logger    *slog.Logger
+	Go        func(func()) // starts a goroutine that Stop does not wait for
+	Router    *route.Router
+	Forwards  failures.Forwards // the results of the requests that Router forwards
 
 	mu       sync.Mutex
 	declared []topology.Workload // only grows
@@ -63,18 +62,18 @@ func (w *Set) AreListedIn(record *topology.Node) bool {
 	return record != nil && slices.Equal(record.Workloads, w.List())
 }
 
-// RecordRunningJobs notes a job that has not returned when the stopping node gives up its lease. That job may overlap
-// with its successor, even if it returns before the node has stopped.
-func (w *Set) RecordRunningJobs() {
+// StopErr returns an error for each job that has failed since ownership.Manager.CancelJobs, or is still running. A
+// stopping node calls it before it gives up its lease, because a job that runs then may overlap with its successor.
+func (w *Set) StopErr() (err error) {
 	for _, job := range w.allJobs() {
 		if job.running.Load() > 0 {
-			w.unfinished.Store(&job.workload)
+			err = errors.Join(err,
+				fmt.Errorf("%v did not return in time: return from a job when its context is canceled", job.workload))
 		}
+		job.locked(func() { err = errors.Join(err, job.stopErr) })
 	}
+	return err
 }
-
-// Unfinished returns the job that RecordRunningJobs has found, or nil.
-func (w *Set) Unfinished() *topology.Workload { return w.unfinished.Load() }
 
 // declare validates a workload, calls install with w.mu held, and makes the node update its record.
 // The record lists the workload only if runsHere is true.

@@ -11,9 +11,9 @@ import (
 	"time"
 
 	"github.com/skshohagmiah/clusterkit/hooks/inflight"
-	"github.com/skshohagmiah/clusterkit/hooks/workloads"
 	"github.com/skshohagmiah/clusterkit/http/route"
 	"github.com/skshohagmiah/clusterkit/internal/node/membership"
+	"github.com/skshohagmiah/clusterkit/internal/outcome"
 	"github.com/skshohagmiah/clusterkit/internal/status/lifecycle"
 	"github.com/skshohagmiah/clusterkit/internal/topology"
 	"github.com/skshohagmiah/clusterkit/internal/util/wakeup"
@@ -52,6 +52,7 @@ type stopSignals struct {
 
 	report        atomic.Pointer[handoverReport] // nil if the node has had no handover
 	handoverEnded chan struct{}                  // closed after report is set
+	jobsErr       error                          // read it only after the node has stopped
 }
 
 // init prepares the signals of a node with the given lifetime.
@@ -142,7 +143,7 @@ func (n *Node) Stop() error {
 			handoverErr = report.err()
 		}
 	}
-	return errors.Join(handoverErr, unfinishedJobError(n.Workloads))
+	return errors.Join(handoverErr, n.stop.jobsErr)
 }
 
 // Shutdown is like Stop, but the handover may last until ctx is done. In that case Shutdown returns
@@ -165,7 +166,7 @@ func (n *Node) Shutdown(ctx context.Context) error {
 		hooksErr = fmt.Errorf("%w: the hooks of %d partitions are still running: return from a hook when its "+
 			"context is canceled", ErrShutdownIncomplete, running)
 	}
-	return errors.Join(n.stop.report.Load().err(), hooksErr, unfinishedJobError(n.Workloads))
+	return errors.Join(n.stop.report.Load().err(), hooksErr, n.stop.jobsErr)
 }
 
 // Leave drains this node, removes it from the cluster permanently, and waits for it to terminate.
@@ -187,16 +188,6 @@ func (n *Node) Leave(ctx context.Context) error {
 		return fmt.Errorf("clusterkit: this node is drained, but its record has not been removed yet: %w", ctx.Err())
 	}
 	return n.failure()
-}
-
-// unfinishedJobError returns an ErrShutdownIncomplete for the job that RecordRunningJobs has found, or nil.
-func unfinishedJobError(w *workloads.Set) error {
-	job := w.Unfinished()
-	if job == nil {
-		return nil
-	}
-	return fmt.Errorf("%w: %v did not return in time: return from a job when its context is canceled",
-		ErrShutdownIncomplete, *job)
 }
 
 // awaitDone waits until the node has stopped or ctx is done. It reports whether the node has stopped.
@@ -261,9 +252,10 @@ func (n *Node) stopMachines() {
 //
 //  1. The node announces the stop. The leader moves its primary roles and its vote while the node still serves.
 //     It also copies the partitions that cannot spare the node; see fsm.MustCopyBeforeStop.
-//  2. It waits for that handover, and for load balancers to notice that it is not ready.
+//  2. It waits for that handover, cancels its remaining jobs, and waits for load balancers to notice that it is not
+//     ready. If all nodes stop together, that wait keeps the quorum which the jobs need to save their state.
 //  3. It closes its mounted handler and the servers of Serve to new requests, and waits for the requests in flight.
-//  4. It ends its remaining jobs, routed requests and locks, releases its lease, and demotes its stores.
+//  4. It waits for those jobs, ends its routed requests and locks, releases its lease, and demotes its stores.
 //  5. It commits that it is down, and leaves gossip. Any remaining primary roles fail over.
 //  6. It forwards the requests that have waited for those roles.
 //
@@ -290,6 +282,7 @@ func (m *member) shutDown(signals *stopSignals) {
 			stopRenewing = m.keepRenewingAnnouncement(clock.inTime)
 			m.awaitHandover(clock.inTime, handover)
 		case membership.ShutdownAwaitWithdrawal:
+			m.ownership.CancelJobs()
 			signals.report.Store(m.concludeHandover(clock.inTime, handover, observation.Announced))
 			close(signals.handoverEnded)
 			m.mount.AwaitRerouting(clock.inTime)
@@ -298,6 +291,9 @@ func (m *member) shutDown(signals *stopSignals) {
 			drain = m.mount.Requests.NewDrain(clock.drainPeriod(), route.ErrStopped)
 			signals.endAccepting()
 			m.endWork(clock, drain)
+			if err := m.workloads.StopErr(); err != nil {
+				signals.jobsErr = outcome.Wrap(ErrShutdownIncomplete, err)
+			}
 			m.stores.handOverCaches(clock.inTime)
 			stopRenewing()
 			stopWatchingLease()
@@ -333,12 +329,10 @@ func (m *member) watchForStranding(ctx context.Context) (stop func()) {
 
 // endWork ends the application's work on this node. Each kind of work ends before the kinds that it may use.
 func (m *member) endWork(clock *stopClock, drain *inflight.Drain) {
-	m.ownership.CancelJobs() // They end concurrently with the requests, so that neither uses up the other's time.
 	drainAsMember(clock.drain, drain, m.mount.CloseListeners)
 	m.ownership.ReleaseAll(clock.release, clock.finalLimits())
 	m.ownership.CancelLeaseHolds()
 	m.ownership.AwaitLeaseHolds(clock.release)
-	m.workloads.RecordRunningJobs()
 	m.workloads.Router.BeginStop()
 }
 

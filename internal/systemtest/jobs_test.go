@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"net/http"
 	"runtime"
+	"sync"
 	"sync/atomic"
 	"testing"
 	"time"
@@ -371,4 +372,52 @@ func TestSingleton_ReportsAnErrorAfterItsCancellation(t *testing.T) {
 		wantReply(t, c.send(1, "GET /metrics", ""), 200, metric+"1")
 		wantReply(t, c.send(2, "GET /metrics", ""), 200, metric+"0")
 	})
+}
+
+// All nodes get their signals 100 ms apart, so the last one has no successor for its jobs.
+func TestShutdown_RemainingJobsSaveDuringWithdrawAndReportTheirErrors(t *testing.T) {
+	errDatabase := errors.New("the database is down")
+	for name, tc := range map[string]struct {
+		result func(context.Context) error
+		want   error
+	}{
+		"success":      {result: func(context.Context) error { return nil }},
+		"cancellation": {result: context.Context.Err},
+		"cause":        {result: context.Cause},
+		"failure":      {result: func(context.Context) error { return errDatabase }, want: errDatabase},
+	} {
+		t.Run(name, func(t *testing.T) {
+			bubble.Test(t, func(t *testing.T) {
+				var isStopping atomic.Bool
+				c := newOwnerCluster(t, 3, func(ck *clusterkit.ClusterKit) {
+					states := replica.New[int](ck, "states", replica.Options{})
+					ck.RunOnPrimary("save", func(ctx context.Context, partition int, _ clusterkit.FencingToken) error {
+						if <-ctx.Done(); !isStopping.Load() {
+							return nil
+						}
+						if err := states.Set(context.WithoutCancel(ctx), fmt.Sprint(partition), 1); err != nil {
+							t.Errorf("the job of partition %d cannot save: %v", partition, err)
+						}
+						return tc.result(ctx)
+					})
+					ck.Mount(ck.Route("echo", func(*http.Request) string { return "k" }, http.NotFoundHandler()))
+				}, func(_ int, o *clusterkit.Options) { o.Withdraw = 4 * time.Second })
+				isStopping.Store(true)
+				var stops sync.WaitGroup
+				errs := make([]error, 3)
+				for i := range errs {
+					stops.Go(func() { errs[i] = c.Node(i).Shutdown(t.Context()) })
+					time.Sleep(100 * time.Millisecond)
+				}
+				time.Sleep(2 * time.Second)
+				wantReply(t, c.send(2, "GET /metrics", ""), 200, `jobs_running{kind="job",name="save"} 0`)
+				wantReply(t, c.send(0, "GET /echo", ""), 404, "404 page not found")
+				stops.Wait()
+				if errs[0] != nil || !errors.Is(errs[2], tc.want) ||
+					errors.Is(errs[2], clusterkit.ErrShutdownIncomplete) != (tc.want != nil) {
+					t.Errorf("the stops returned %v, want nil from the first node and %v from the last", errs, tc.want)
+				}
+			})
+		})
+	}
 }

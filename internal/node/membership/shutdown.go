@@ -16,7 +16,8 @@ const (
 	ShutdownAnnounce
 	// ShutdownHandOver means that the node keeps serving until its Handover ends or the caller's time is up.
 	ShutdownHandOver
-	// ShutdownAwaitWithdrawal means that the node waits for load balancers to notice that it is not ready.
+	// ShutdownAwaitWithdrawal means that the node cancels its remaining jobs, and waits for load balancers to notice
+	// that it is not ready.
 	ShutdownAwaitWithdrawal
 	// ShutdownEndWork means that the node closes its admission, and ends its requests, jobs and locks. It still has
 	// its lease, which they need.
