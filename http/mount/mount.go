@@ -24,6 +24,7 @@ import (
 	"github.com/skshohagmiah/clusterkit/internal/auth/httpauth"
 	"github.com/skshohagmiah/clusterkit/internal/topology"
 	"github.com/skshohagmiah/clusterkit/internal/transport/keyed"
+	"github.com/skshohagmiah/clusterkit/internal/transport/netutil"
 	"github.com/skshohagmiah/clusterkit/internal/util/wakeup"
 )
 
@@ -38,6 +39,8 @@ type Mount struct {
 	handler  atomic.Pointer[http.Handler] // nil until the application mounts one
 	Server   *http.Server                 // set during Start, before the node joins
 	Own      Servers                      // the servers of Serve
+	// IsWithdrawing reports whether the node is stopping, or is about to leave.
+	IsWithdrawing func() bool
 	// Refuses is true while a node that leaves is being removed. That can be canceled, so the listener stays open.
 	Refuses atomic.Bool
 	// hasRoutingClients is true once a request has come from a client that follows the topology.
@@ -71,7 +74,8 @@ func (m *Mount) Admit(grace inflight.Grace, next http.Handler) http.Handler {
 			return
 		}
 		defer route.AttachConn(request, w)()
-		response := &mountedResponse{w, request, route.StreamDetector{Mark: request.MarkStream}}
+		response := &mountedResponse{ResponseWriter: w, mount: m, client: r, request: request}
+		response.stream.Mark = request.MarkStream
 		defer response.stream.Stop()
 		r = keyed.HideAttempt(r.WithContext(request.Context()))
 		defer route.RemoveMultipartFiles(r) // The server removes only those of its own copy of the request.
@@ -80,7 +84,17 @@ func (m *Mount) Admit(grace inflight.Grace, next http.Handler) http.Handler {
 		if errors.Is(context.Cause(request.Context()), route.ErrStopped) && !request.HasEnteredRoute() {
 			panic(http.ErrAbortHandler)
 		}
+		response.finish()
 	})
+}
+
+// endKeepAlive makes a response the last of its connection if the node is withdrawing. The client then opens a new one
+// through its load balancer. Otherwise it would stay, and might send a request just as the node closes the connection.
+// HTTP/2 has no such race, because its server announces the close with GOAWAY.
+func (m *Mount) endKeepAlive(header http.Header, r *http.Request) {
+	if r.ProtoMajor == 1 && m.IsWithdrawing() {
+		header.Set("Connection", "close")
+	}
 }
 
 // SetHandler mounts a handler on HTTPAddr. It returns topology.ErrConflict if there is one already.
@@ -98,6 +112,7 @@ func (m *Mount) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		m.API.ServeApplication(w, r, *mounted)
 		return
 	}
+	m.endKeepAlive(w.Header(), r)
 	m.API.ServeHTTP(w, withTLSState(r))
 }
 
@@ -163,17 +178,47 @@ func (m *Mount) CloseOwnServers() {
 	m.Requests.NewDrain(0, route.ErrStopped).CancelAll() // A server does not close hijacked connections.
 }
 
-// mountedResponse notices when a response becomes a stream. It has all optional methods of net/http's writer for
-// HTTP/1.1. Over HTTP/2, Hijack returns http.ErrNotSupported.
+// serverBufferBytes is the longest unflushed body to which net/http adds a Content-Length.
+const serverBufferBytes = 2048
+
+// mountedResponse notices when a response begins, and when it becomes a stream. It has all optional methods of
+// net/http's writer for HTTP/1.1. Over HTTP/2, Hijack returns http.ErrNotSupported.
 type mountedResponse struct {
 	http.ResponseWriter
-	request *inflight.Request
-	stream  route.StreamDetector
+	mount    *Mount
+	client   *http.Request
+	request  *inflight.Request
+	stream   route.StreamDetector
+	hasBegun bool
+	written  int64
+	conn     *conn // nil unless the close of the connection may be all that ends the body
 }
 
+// begin completes the header. It must come after the handler has set its own fields, which may replace all others.
 func (w *mountedResponse) begin(status int) {
+	if w.hasBegun || (status < http.StatusOK && status != http.StatusSwitchingProtocols) {
+		return
+	}
+	w.hasBegun = true
 	header := w.Header()
 	w.stream.Begin(status, header, header["Content-Encoding"] != nil)
+	if status != http.StatusSwitchingProtocols {
+		w.mount.endKeepAlive(header, w.client)
+	}
+	if !w.client.ProtoAtLeast(1, 1) && header.Get("Content-Length") == "" {
+		w.conn, _ = w.client.Context().Value(connKey{}).(*conn)
+	}
+}
+
+// finish records that the handler has completed the response. The body is partial until the kernel has all of it.
+func (w *mountedResponse) finish() {
+	w.begin(http.StatusOK)
+	if w.conn != nil && w.conn.isPartial.Load() {
+		// The empty write fails if a route has hijacked and reset the connection. A flush would then panic.
+		if _, err := w.Write(nil); err == nil && w.FlushError() == nil {
+			w.conn.setPartial(false)
+		}
+	}
 }
 
 // WriteHeader implements http.ResponseWriter.
@@ -182,10 +227,20 @@ func (w *mountedResponse) WriteHeader(status int) {
 	w.ResponseWriter.WriteHeader(status)
 }
 
+// Write implements http.ResponseWriter.
+func (w *mountedResponse) Write(p []byte) (int, error) {
+	w.begin(http.StatusOK)
+	if w.written += int64(len(p)); w.written > serverBufferBytes {
+		w.conn.setPartial(true)
+	}
+	return w.ResponseWriter.Write(p)
+}
+
 // FlushError flushes for http.ResponseController.
 func (w *mountedResponse) FlushError() error {
 	w.begin(http.StatusOK)
 	w.stream.Flushed()
+	w.conn.setPartial(true)
 	return http.NewResponseController(w.ResponseWriter).Flush()
 }
 
@@ -197,12 +252,15 @@ func (w *mountedResponse) Hijack() (net.Conn, *bufio.ReadWriter, error) {
 	conn, buffer, err := http.NewResponseController(w.ResponseWriter).Hijack()
 	if err == nil {
 		w.request.MarkStream()
+		w.conn.setPartial(false)
 	}
 	return conn, buffer, err
 }
 
 // ReadFrom implements io.ReaderFrom.
-func (w *mountedResponse) ReadFrom(r io.Reader) (int64, error) { return io.Copy(w.ResponseWriter, r) }
+func (w *mountedResponse) ReadFrom(r io.Reader) (int64, error) {
+	return io.Copy(struct{ io.Writer }{w}, r)
+}
 
 // CloseNotify implements http.CloseNotifier, which gin requires for streams.
 func (w *mountedResponse) CloseNotify() <-chan bool {
@@ -213,3 +271,47 @@ func (w *mountedResponse) CloseNotify() <-chan bool {
 
 // Unwrap gives http.ResponseController access to the server's writer.
 func (w *mountedResponse) Unwrap() http.ResponseWriter { return w.ResponseWriter }
+
+// Listener lets [Mount.Admit] show a client of HTTP/1.0, such as nginx, that a response is broken. Such a client takes
+// an orderly close for the end of the body, so it needs a reset. l must include TLS, and the server use [ConnContext].
+func Listener(l net.Listener) net.Listener {
+	return netutil.WrapListener(l, func(c net.Conn) net.Conn { return &conn{Conn: c} })
+}
+
+type connKey struct{}
+
+// ConnContext stores a connection of [Listener] in ctx.
+func ConnContext(ctx context.Context, c net.Conn) context.Context {
+	return context.WithValue(ctx, connKey{}, c)
+}
+
+// conn is a connection that ends with a reset while it carries a partial body, even if the process is killed.
+type conn struct {
+	net.Conn
+	isPartial atomic.Bool
+}
+
+// NetConn returns the wrapped connection.
+func (c *conn) NetConn() net.Conn { return c.Conn }
+
+// setPartial does nothing if c is nil.
+func (c *conn) setPartial(isPartial bool) {
+	if c == nil || c.isPartial.Swap(isPartial) == isPartial {
+		return
+	}
+	linger := -1 // the default
+	if isPartial {
+		linger = 0
+	}
+	if socket, ok := netutil.Find[netutil.Resettable](c.Conn); ok {
+		_ = socket.SetLinger(linger) // It fails only on a closed connection.
+	}
+}
+
+// Close implements net.Conn.
+func (c *conn) Close() error {
+	if c.isPartial.Load() {
+		netutil.Reset(c.Conn) // TLS would first send close_notify, which is an orderly close too.
+	}
+	return c.Conn.Close()
+}

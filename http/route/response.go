@@ -380,22 +380,13 @@ func (r *response) breakConnection() {
 		_ = controller.SetWriteDeadline(time.Now().Add(endTimeout))
 		_ = controller.Flush()
 		if !r.request.ProtoAtLeast(1, 1) {
-			resetConnection(controller) // In HTTP/1.0, closing the connection is the normal end of a body.
+			// In HTTP/1.0, closing the connection is the normal end of a body.
+			if conn, _, err := controller.Hijack(); err == nil {
+				netutil.Reset(conn)
+			}
 		}
 	}
 	failWrites(r.ResponseWriter, r.tracked)
-}
-
-func resetConnection(controller *http.ResponseController) {
-	conn, _, err := controller.Hijack()
-	if err != nil {
-		return
-	}
-	if tcp, ok := netutil.Find[*net.TCPConn](conn); ok {
-		_ = tcp.SetLinger(0)
-		_ = tcp.Close()
-	}
-	_ = conn.Close()
 }
 
 // serverWriter returns the innermost writer that it can reach through Unwrap methods, like http.ResponseController.

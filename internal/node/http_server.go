@@ -48,7 +48,7 @@ func (n *Node) serveHTTP() error {
 	n.mount.Server = server
 	connContext := server.ConnContext
 	server.ConnContext = func(ctx context.Context, conn net.Conn) context.Context {
-		return certs.ConnContext(connContext(ctx, conn), conn)
+		return mount.ConnContext(certs.ConnContext(connContext(ctx, conn), conn), conn)
 	}
 	n.startTask("forwarded http", func(context.Context) error {
 		secured := n.ports.SecureHTTP(ckhttp.Listener(n.Connections.Tunnels, n.logger))
@@ -70,7 +70,7 @@ func (n *Node) serveHTTP() error {
 		stop := context.AfterFunc(ctx, func() { _ = server.Close() })
 		defer stop()
 		secured := n.ports.SecureHTTP(ckhttp.Listener(listener, n.logger))
-		if err := server.Serve(secured); !errors.Is(err, http.ErrServerClosed) {
+		if err := server.Serve(mount.Listener(secured)); !errors.Is(err, http.ErrServerClosed) {
 			return fmt.Errorf("clusterkit: serve HTTPAddr %s: %w", n.httpAddr, err)
 		}
 		<-ctx.Done() // A stopping node closes the listener first, and waits for the requests in flight.
@@ -122,7 +122,7 @@ func (n *Node) Serve(server *http.Server, l net.Listener, grace inflight.Grace) 
 		if connContext != nil {
 			ctx = connContext(ctx, conn)
 		}
-		return certs.ConnContext(ctx, conn)
+		return mount.ConnContext(certs.ConnContext(ctx, conn), conn)
 	}
 
 	hosts := append([]string{server.Addr}, n.config.HTTPNames...)
@@ -136,7 +136,7 @@ func (n *Node) Serve(server *http.Server, l net.Listener, grace inflight.Grace) 
 	// A server on loopback relies on being out of reach, which DNS rebinding would undo. Any other has public names.
 	acceptsAnyHost := !netutil.AddrPort(l.Addr()).Addr().IsLoopback()
 	server.Handler = mount.Guard(hosts, n.config.ApplicationOrigins(), acceptsAnyHost, handler)
-	return n.mount.Own.Serve(server, l)
+	return n.mount.Own.Serve(server, mount.Listener(l))
 }
 
 // Authenticate wraps an application's handler. ClusterKit.Authenticate documents the details.

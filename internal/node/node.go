@@ -137,6 +137,7 @@ func New(c *config.Config) *Node {
 		NodeID: c.NodeID, Ownership: &n.Ownership, Workloads: n.Workloads, Hooks: n.hooks,
 		Connections: n.Connections, Tables: n.Stores.attachedTables, Peers: n.member.peers,
 	}
+	n.mount.IsWithdrawing = func() bool { return n.lifecycle.State() >= lifecycle.StateLeaving }
 	n.mount.API = ckhttp.New(ckhttp.Config{
 		Node: newAPINode(n), Access: n.ports.HTTPAccess(), Names: c.HostNames(),
 		ForwardServices: c.ForwardServices, ForwardOnly: c.ForwardOnly, Options: c.Describe(),

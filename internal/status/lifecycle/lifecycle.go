@@ -14,7 +14,7 @@ import (
 	"github.com/skshohagmiah/clusterkit/internal/topology"
 )
 
-// State is the phase of a node's lifecycle.
+// State is the phase of a node's lifecycle. The values are in the order of the phases.
 type State uint8
 
 const (

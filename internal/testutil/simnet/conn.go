@@ -74,10 +74,10 @@ func (c *conn) Close() error {
 }
 
 // abort closes the stream as the kernel does when a process exits. The peer gets a reset if the
-// process had unread data, and EOF otherwise.
+// process had unread data or had called SetLinger(0), and EOF otherwise.
 func (c *conn) abort() {
 	endErr := io.EOF
-	if c.in.closeReader() > 0 {
+	if c.in.closeReader() > 0 || c.resetOnClose.Load() {
 		endErr = resetError()
 	}
 	c.out.closeWriter(endErr)

@@ -6,7 +6,7 @@
 //
 // Streams behave as TCP does for a process. Data arrives in order after a delay, buffers are bounded,
 // and packet loss appears as retransmission delay. The peer reads EOF after Close or Crash. It gets a
-// connection reset instead if the crashed process had unread data, or if SetLinger(0) preceded Close.
+// connection reset instead if the crashed process had unread data, or after SetLinger(0).
 // The end of a stream travels like data, and the peer's writes fail only once it has arrived. Unlike TCP,
 // which accepts one more write after an orderly close, simnet fails the first.
 //

@@ -101,14 +101,18 @@ func (c *prefixConn) Read(b []byte) (int, error) {
 	return n, nil
 }
 
+// Resettable is a connection that can be closed with a TCP reset.
+type Resettable interface {
+	net.Conn
+	SetLinger(sec int) error
+}
+
 // Reset aborts conn with a TCP reset on the underlying socket. An orderly close is not always safe:
 // on a crash-detection connection, the peer takes EOF or a TLS close_notify to mean that this process exited.
 func Reset(conn net.Conn) {
-	for c := range Layers(conn) {
-		if socket, ok := c.(interface{ SetLinger(sec int) error }); ok {
-			_ = socket.SetLinger(0)
-			_ = c.Close()
-		}
+	if socket, ok := Find[Resettable](conn); ok {
+		_ = socket.SetLinger(0)
+		_ = socket.Close()
 	}
 	_ = conn.Close()
 }
