@@ -70,6 +70,12 @@ func (w *world) stop(nodes ...int) {
 // terminate begins stop, like SIGTERM. The result waits for the rest.
 func (w *world) terminate(nodes ...int) (wait func()) {
 	w.t.Helper()
+	return w.terminateApart(0, nodes...)
+}
+
+// terminateApart is like terminate, but each node gets its signal the given time after the previous one.
+func (w *world) terminateApart(gap time.Duration, nodes ...int) (wait func()) {
+	w.t.Helper()
 	hadQuorum := w.hasQuorum()
 	w.begin("stop %v", nodes)
 	ctx := w.within(gracePeriod)
@@ -77,7 +83,10 @@ func (w *world) terminate(nodes ...int) (wait func()) {
 	var stops sync.WaitGroup
 	for n, i := range nodes {
 		w.load.withdraw(i)
-		stops.Go(func() { errs[n] = w.cluster.Node(i).Shutdown(ctx) })
+		stops.Go(func() {
+			time.Sleep(time.Duration(n) * gap)
+			errs[n] = w.cluster.Node(i).Shutdown(ctx)
+		})
 	}
 	return func() {
 		w.t.Helper()

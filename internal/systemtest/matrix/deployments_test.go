@@ -13,6 +13,7 @@ import (
 // deployments are planned changes that an orchestrator makes. It knows only GET /ready and Shutdown.
 var deployments = []event{
 	{name: "rolling-restart", shortSize: 3, play: rollingRestart},
+	{name: "kept-alive-clients", shortSize: 3, needs: []requirement{severalNodes}, play: keptAliveClients},
 	{name: "surge", shortSize: 1, play: surge},
 	{name: "rolling-update", shortSize: 3, needs: []requirement{severalNodes}, play: rollingUpdate},
 	{name: "blue-green", shortSize: 2, play: blueGreen},
@@ -22,6 +23,7 @@ var deployments = []event{
 	{name: "web-pods", shortSize: 2, play: webPodsComeAndGo},
 	{name: "most-stop-together", shortSize: 5, needs: []requirement{aMinority}, play: mostStopTogether},
 	{name: "all-stop-together", shortSize: 3, play: allStopTogether},
+	{name: "all-stop-apart", shortSize: 3, play: allStopApart},
 	{name: "all-stop-in-turn", shortSize: 5, needs: []requirement{severalNodes}, play: allStopInTurn},
 	{name: "canary-declares-more", shortSize: 3, play: canary(largerRelease)},
 	{name: "canary-declares-less", shortSize: 2, needs: []requirement{lessToDeclare}, play: canary(smallerRelease)},
@@ -74,15 +76,19 @@ func surge(w *world) {
 	w.expectSlowCopy()
 }
 
-// rollingUpdate is the surge of a Kubernetes Deployment, which starts the next pod while the previous one terminates.
-func rollingUpdate(w *world) {
+// deployWithdraw restarts all nodes, so that they keep running for 4 s after their next SIGTERM.
+func (w *world) deployWithdraw() {
 	w.copies.areSlow.Store(false)
-	w.withdraw = 4 * time.Second // The old pods keep running for that long after SIGTERM.
+	w.withdraw = 4 * time.Second
 	rollingRestart(w)
 	w.settle()
 	w.withdraw = 0
 	w.copies.areSlow.Store(true)
+}
 
+// rollingUpdate is the surge of a Kubernetes Deployment, which starts the next pod while the previous one terminates.
+func rollingUpdate(w *world) {
+	w.deployWithdraw()
 	replaced := w.cluster.Running()
 	var stops []func()
 	w.add(1)
@@ -211,12 +217,30 @@ func mostStopTogether(w *world) {
 	w.start(nodes...)
 }
 
-func allStopTogether(w *world) {
+func allStopTogether(w *world) { restartAll(w, 0) }
+
+// allStopApart stops all nodes as an orchestrator does, whose signals never arrive at the same moment. The first nodes
+// hand their partitions to the last one, whose jobs must save before the others have gone.
+func allStopApart(w *world) {
+	w.savesInJobs = true
+	w.deployWithdraw()
+	w.savesInJobs = false
+	restartAll(w, 100*time.Millisecond)
+	if w.feature.hasTables { // Other events need an empty archive.
+		w.expectService()
+		saved, err := w.tables(w.anyNode()).archive.DeletePrefix(w.within(operationLimit), "partition-")
+		w.must("empty the archive", err)
+		w.expect(saved > 0, "the jobs have saved")
+	}
+}
+
+// restartAll stops all nodes with a gap between their signals, and starts them in the opposite order.
+func restartAll(w *world, gap time.Duration) {
 	const limit = 10 * time.Second
 	all := w.cluster.Running()
 	defer w.outage("the nodes that start first have no quorum")()
 	began := time.Now()
-	w.stop(all...)
+	w.terminateApart(gap, all...)()
 	if elapsed := time.Since(began); elapsed > limit {
 		w.fatalf("the nodes took %v to stop although none remained, want at most %v", elapsed, limit)
 	}

@@ -91,6 +91,8 @@ type process struct {
 	release release
 	build   machineBuild
 	padding int64
+	// savesInJobs gives a program with tables a job that writes to one when it is canceled.
+	savesInJobs bool
 	// isKilled becomes true just before the test kills the process.
 	isKilled *atomic.Bool
 	// database is shared by all processes of a world.
@@ -156,6 +158,14 @@ func declareTables(p process) app {
 	}
 	if p.release == largerRelease {
 		a.extra = replica.New[string](p.node, "extra", replica.Options{})
+	}
+	if p.savesInJobs {
+		p.node.RunOnPrimary("save", func(ctx context.Context, _ int, token clusterkit.FencingToken) error {
+			<-ctx.Done()
+			saveCtx, cancel := context.WithTimeout(context.Background(), callLimit)
+			defer cancel()
+			return a.archive.Set(saveCtx, token.PartitionID, "saved") // Shutdown reports the error.
+		})
 	}
 	return a
 }

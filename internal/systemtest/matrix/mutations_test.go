@@ -142,6 +142,16 @@ var mutations = []mutation{
 		cell: "late-saves/drain/3-nodes", symptom: "has lost unsaved changes",
 	},
 	{
+		defect: "the last node cancels its jobs after the quorum has gone",
+		edits:  []edit{{"internal/node/stop.go", "m.ownership.CancelJobs()", ""}},
+		cell:   "tables/all-stop-apart/3-nodes", symptom: `Shutdown: .*job "save" failed`,
+	},
+	{
+		defect: "a stopping node keeps its clients until it closes their connections",
+		edits:  []edit{{"http/mount/mount.go", "&& m.IsWithdrawing()", "&& false"}},
+		cell:   "tables/kept-alive-clients/3-nodes", symptom: "kept-alive client: no response",
+	},
+	{
 		defect: "an interrupted handler completes its response",
 		edits: []edit{{
 			"http/route/response.go", "func (r *response) fail() {",

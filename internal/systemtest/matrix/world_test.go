@@ -49,6 +49,8 @@ type world struct {
 	minLease time.Duration
 	// withdraw is the Options.Withdraw of the nodes that start next.
 	withdraw time.Duration
+	// savesInJobs is their process.savesInJobs.
+	savesInJobs bool
 	// slowStoreThreshold is their Options.SlowStoreThreshold.
 	slowStoreThreshold time.Duration
 	// releases has the program for the next start of each node, and zones has its Options.Zone.
@@ -103,8 +105,8 @@ func (w *world) declare(node *clusterkit.ClusterKit) app {
 	defer w.addresses.Store(node, fmt.Sprintf("%s@%v", nodeID(i), w.now()))
 	return w.feature.declare(process{
 		t: w.t, node: node, dataDir: w.cluster.DataDir(i), release: w.releases[i], database: &w.database,
-		lateSaves: &w.lateSaves,
-		holders:   w.holders, copies: &w.copies, isKilled: isKilled, build: w.build, padding: w.feature.padding,
+		lateSaves: &w.lateSaves, savesInJobs: w.savesInJobs,
+		holders: w.holders, copies: &w.copies, isKilled: isKilled, build: w.build, padding: w.feature.padding,
 	})
 }
 
