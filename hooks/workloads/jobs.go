@@ -110,8 +110,7 @@ func (j *job) callUntilDone(ctx context.Context, token ownership.Token) {
 		started := time.Now()
 		j.locked(func() { run.Begin(started) })
 		err := j.call(ctx, token)
-		wasCanceled := ctx.Err() != nil && (errors.Is(err, ctx.Err()) || errors.Is(err, context.Cause(ctx)))
-		if err == nil || wasCanceled {
+		if err == nil {
 			return
 		}
 		if time.Since(started) > jobBackoffMax {
@@ -129,6 +128,14 @@ func (j *job) callUntilDone(ctx context.Context, token ownership.Token) {
 	}
 }
 
+// isCancellation reports whether err says only that ctx is done. A job may have joined that with a failed save.
+func isCancellation(ctx context.Context, err error) bool {
+	if joined, ok := err.(interface{ Unwrap() []error }); ok && len(joined.Unwrap()) > 0 {
+		return !slices.ContainsFunc(joined.Unwrap(), func(part error) bool { return !isCancellation(ctx, part) })
+	}
+	return ctx.Err() != nil && (errors.Is(err, ctx.Err()) || errors.Is(err, context.Cause(ctx)))
+}
+
 // locked calls f with j.mu held.
 func (j *job) locked(f func()) {
 	j.mu.Lock()
@@ -137,10 +144,16 @@ func (j *job) locked(f func()) {
 }
 
 // call calls the function once. It cancels the call's context afterwards, which stops the goroutines of a failed call.
+// A call that returns its cancellation has not failed.
 func (j *job) call(ctx context.Context, token ownership.Token) error {
 	j.running.Add(1)
 	defer j.running.Add(-1)
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
-	return guard.Isolate(func() error { return j.function(ctx, token) })
+	return guard.Isolate(func() error {
+		if err := guard.Call(func() error { return j.function(ctx, token) }); !isCancellation(ctx, err) {
+			return err
+		}
+		return nil
+	})
 }

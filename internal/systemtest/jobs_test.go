@@ -385,6 +385,9 @@ func TestShutdown_RemainingJobsSaveDuringWithdrawAndReportTheirErrors(t *testing
 		"cancellation": {result: context.Context.Err},
 		"cause":        {result: context.Cause},
 		"failure":      {result: func(context.Context) error { return errDatabase }, want: errDatabase},
+		"cancellation and failure": {
+			result: func(ctx context.Context) error { return errors.Join(ctx.Err(), errDatabase) }, want: errDatabase,
+		},
 	} {
 		t.Run(name, func(t *testing.T) {
 			bubble.Test(t, func(t *testing.T) {
