@@ -83,6 +83,24 @@ func TestReportImpairment_StuckRaftLogFailsOver(t *testing.T) {
 	}
 }
 
+// After a stop of all nodes, the record of the last one still announces its stop. If that node got the leadership, it
+// would pass it on before it could register again.
+func TestTransferToFitter_SkipsNodesThatAreAboutToStop(t *testing.T) {
+	run(t, func(t *testing.T, c *cluster) {
+		nodes := c.form(3)
+		leader, _ := pickVictim(t, nodes, true)
+		for _, n := range slices.DeleteFunc(nodes, func(n *Node) bool { return n == leader }) {
+			announcement := fsm.ExpectRestart{Node: n.ID(), TTL: time.Minute, Force: true}
+			if err := leader.Operator.Operate(t.Context(), announcement); err != nil {
+				t.Fatal(err)
+			}
+		}
+		if err := leader.Store().TransferToFitter(t.Context(), topology.Unfit); err == nil {
+			t.Error("the leadership has moved to a node that is about to stop")
+		}
+	})
+}
+
 // stuckLogScenario describes the node whose Raft log gets stuck.
 type stuckLogScenario struct {
 	leader bool

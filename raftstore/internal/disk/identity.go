@@ -56,8 +56,6 @@ type identityRecord struct {
 	HasLog bool `json:"has_log"`
 	// Left is the run ID of the process that last left the cluster, or 0 if the node never left.
 	Left uint64 `json:"left,omitempty"`
-	// Stopped is the run ID of the process that last called MarkStopped, or 0.
-	Stopped uint64 `json:"stopped,omitempty"`
 	// Partitions is the partition count of the application's data on disk. See SetPartitions.
 	Partitions int `json:"partitions,omitempty"`
 	// StoreGeneration is the value of topology.Node.StoreGeneration.
@@ -69,8 +67,8 @@ type identityRecord struct {
 	Checksum string `json:"checksum"`
 }
 
-// computeChecksum returns the hexadecimal CRC-32C of the record. It covers all fields except Left, Stopped
-// and Checksum.
+// computeChecksum returns the hexadecimal CRC-32C of the record. It covers all fields except Left and
+// Checksum.
 func (record identityRecord) computeChecksum() string {
 	b := fmt.Appendf(nil, "%d %q %q %q %d %t %d %d", record.Format, record.UUID, record.NodeID, record.ClusterID,
 		record.Incarnation, record.HasLog, record.Partitions, record.ClusterVersion)
@@ -322,14 +320,6 @@ func (i *Identity) StoreGeneration() uint64 { return i.record.Load().StoreGenera
 // SetStoreGeneration durably records that the application's store has lost its data.
 func (i *Identity) SetStoreGeneration(generation uint64) error {
 	return i.update(func(record *identityRecord) { record.StoreGeneration = generation })
-}
-
-// StoppedRun returns the run ID of the process that last called MarkStopped, or 0.
-func (i *Identity) StoppedRun() uint64 { return i.record.Load().Stopped }
-
-// MarkStopped durably records that this run has ended with a graceful stop.
-func (i *Identity) MarkStopped() error {
-	return i.update(func(record *identityRecord) { record.Stopped = i.RunID() })
 }
 
 func (i *Identity) markLogCreated() error {
