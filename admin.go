@@ -74,7 +74,7 @@ func (a Admin) Configure(ctx context.Context, s Settings) error {
 // Writes block during the split: up to 150 ms (1 s with tables) for the writes in flight, and then until the nodes
 // have split their data. SplitPartitions returns when the split is complete. The calls of a state machine
 // wait longer, until their partition has copied and pruned its state. If the program has OnTransition, the split first
-// cancels all jobs and waits for them, as a move does.
+// cancels all jobs and waits for them, as a move does. None restarts before the slowest has returned.
 //
 // The error is ErrConflict if a replica is out of sync, a move is in progress, or a node has no
 // OnSplit hook for its data or no room to copy its state machines.

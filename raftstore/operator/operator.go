@@ -329,7 +329,7 @@ func (o *Operator) SplitPartitions(ctx context.Context, count int) error {
 	ctx, cancel := WithDefaultTimeout(ctx)
 	defer cancel()
 	hasEnded := func(t *topology.Topology) (bool, error) { return t.Splitting == nil, nil }
-	describePending := func() string { return "jobs, in-flight writes or lagging replicas are blocking the split" }
+	describePending := func() string { return "the split continues, and waits for jobs, writes or lagging replicas" }
 	for {
 		if err := o.Operate(ctx, fsm.Split{Count: count}); err != nil {
 			return err
