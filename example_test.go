@@ -725,23 +725,31 @@ func ExampleClusterKit_Replicate() {
 	// acknowledged: true
 }
 
-func ExampleClusterKit_DeclareStoreUsesWrite() {
-	ck, stop := newExampleNode()
-	defer stop()
+func ExampleOptions_storeUsesWrite() {
+	dir, err := os.MkdirTemp("", "clusterkit-example-")
+	if err != nil {
+		log.Fatal(err)
+	}
+	ck, err := clusterkit.NewClusterKit(clusterkit.Options{
+		NodeID: "node-1", HTTPAddr: "127.0.0.1:8080", DataDir: dir, StoreUsesWrite: true,
+		Network: simnet.New(1).Host("127.0.0.1"), Logger: slog.New(slog.DiscardHandler),
+	})
+	if err != nil {
+		log.Fatal(err)
+	}
 	ck.OnTransition(func(context.Context, clusterkit.Transition) error { return nil }) // It copies for RoleLearner.
-	ck.DeclareStoreUsesWrite()
-	if err := ck.Start(); err != nil {
+	if err := errors.Join(ck.Start(), ck.WaitReady(context.Background())); err != nil {
 		log.Fatal(err)
 	}
-	if err := ck.WaitReady(context.Background()); err != nil {
-		log.Fatal(err)
-	}
-	// Every change of the store must now look like this one. IsPrimary would not check the minimum of replicas.
-	err := ck.Write(context.Background(), "color", func(context.Context, clusterkit.FencingToken) error {
+	// Every change of the store must look like this one, because IsPrimary does not check the minimum of replicas.
+	err = ck.Write(context.Background(), "color", func(context.Context, clusterkit.FencingToken) error {
 		fmt.Println("store and replicate")
 		return nil
 	})
 	fmt.Println("acknowledged:", err == nil)
+	if err := errors.Join(ck.Stop(), os.RemoveAll(dir)); err != nil {
+		log.Fatal(err)
+	}
 	// Output:
 	// store and replicate
 	// acknowledged: true

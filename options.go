@@ -108,6 +108,18 @@ type Options struct {
 	// Start returns ErrInvalid if a program with StorageNone declares a store: a table, a state machine, locks,
 	// OnPartitionChange, OnTransition or OnPosition.
 	Storage Storage
+	// StoreUsesWrite declares that the program's own store takes new data only inside [ClusterKit.Write], and
+	// acknowledges a change only if Write returns nil. Set it on every node. Default: false.
+	//
+	// It saves the copies for which writes would otherwise wait. Suppose that two of three nodes stop. The partition
+	// then refuses writes, so the second node misses none. When it returns, it is in sync immediately, and OnTransition
+	// gets RoleReplica without RoleLearner.
+	//
+	// After a crash the replica copies, unless OnPosition shows that it equals the primary. It also copies after a
+	// restart with StorageVolatile, after ReportDataLoss, if OnTransition has written during the promotion, and in a
+	// program with tables or locks. Without OnPosition, the node trusts a store that it has stopped gracefully: flush
+	// that store on exit, and call ReportDataLoss if you restore an older one.
+	StoreUsesWrite bool
 	// MinCopyTime protects an OnPartitionChange hook that starts its copy in a goroutine, and so cannot report its
 	// end. The copy counts as running for at least this long after the call. Until then the replica is not in sync,
 	// a starting node is not ready, and the source keeps the data. Other copies may start once the hook has returned.
@@ -453,6 +465,7 @@ func internalOptions(o Options) config.Options {
 		ForwardOnly:     o.ForwardOnly,
 		NonVoter:        o.NonVoter,
 		Storage:         o.Storage,
+		StoreUsesWrite:  o.StoreUsesWrite,
 		Withdraw:        o.Withdraw,
 		ShutdownTimeout: o.ShutdownTimeout,
 		MinLease:        o.Failover.MinLease,

@@ -53,19 +53,6 @@ func (c *ClusterKit) Write(ctx context.Context, key string, write func(context.C
 	})
 }
 
-// DeclareStoreUsesWrite declares that the program's own store takes new data only inside [ClusterKit.Write], and
-// acknowledges a change only if Write returns nil. Call it before Start, on every node. Like the hooks, it excludes
-// StorageNone.
-//
-// It saves the copies for which writes would otherwise wait. Suppose that two of three nodes stop. The partition then
-// refuses writes, so the second node misses none. When it returns, it is in sync immediately, and OnTransition gets
-// RoleReplica without RoleLearner. The store must keep all its changes through a graceful stop, so flush it on exit.
-//
-// A replica still copies if its volatile node has restarted, after ReportDataLoss, if OnTransition has written during
-// the promotion, and in a program that also has tables or locks. After a crash it copies, unless OnPosition shows that
-// it is equal to the primary. If there is an OnPosition, it has to show that after every restart.
-func (c *ClusterKit) DeclareStoreUsesWrite() { c.node.DeclareStoreUsesWrite() }
-
 // Read calls read while this node owns the key's partition. It returns nil only if the node was
 // the owner for the whole call. The read function then saw every write that was acknowledged
 // before Read was called, and possibly a write in flight.

@@ -31,7 +31,7 @@ func TestCheckStore_PassesACorrectStore(t *testing.T) {
 	t.Parallel()
 	t.Run("durable", func(t *testing.T) {
 		skipInShortRaceRun(t)
-		CheckStore(t, kvStore(noFault))
+		CheckStore(t, kvStore(noFault), func(_ int, o *clusterkit.Options) { o.StoreUsesWrite = true })
 	})
 	t.Run("volatile", func(t *testing.T) {
 		store := kvStore(noFault)

@@ -97,7 +97,6 @@ func kvStore(f fault) Store[*kv] {
 			_ = json.Unmarshal(saved, &s.shards) // The check would notice the loss.
 		}
 		ck.OnTransition(s.transition)
-		ck.DeclareStoreUsesWrite()
 		if f == copiesInBackground {
 			ck.OnPartitionChange(s.startCopy)
 		}

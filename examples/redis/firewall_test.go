@@ -23,7 +23,7 @@ func startStores(t *testing.T, replicas int) *clustertest.Cluster[*store] {
 		must(t, err)
 		return s
 	}, func(_ int, options *clusterkit.Options) {
-		options.Config.ReplicationFactor = replicas
+		options.Config.ReplicationFactor, options.StoreUsesWrite = replicas, true
 		options.Services = map[string]string{"redis": startServer(t).Options().Addr}
 		services[options.NodeID] = options.Services
 	})

@@ -24,6 +24,7 @@ func main() {
 		log.Fatal(err)
 	}
 	options.Services = map[string]string{"redis": os.Getenv("REDIS_ADDR")}
+	options.StoreUsesWrite = true
 	ck, err := clusterkit.NewClusterKit(options)
 	if err != nil {
 		log.Fatal(err)

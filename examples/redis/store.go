@@ -41,7 +41,6 @@ type store struct {
 func newStore(ck *clusterkit.ClusterKit, services map[string]string) (*store, error) {
 	s := &store{ck: ck, self: clusterkit.Node{ID: ck.GetMyNodeID(), Services: services}}
 	ck.OnTransition(s.onTransition)
-	ck.DeclareStoreUsesWrite()
 	if err := s.check(context.Background()); err != nil { // The server may have restarted while the node was down.
 		return nil, fmt.Errorf("cannot use the server at REDIS_ADDR: %w", err)
 	}

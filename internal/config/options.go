@@ -40,6 +40,7 @@ type Options struct {
 	Hash            string
 	Config          *topology.Config
 	Storage         topology.Storage
+	StoreUsesWrite  bool
 	HealAfter       time.Duration
 	MaxVoters       int
 	BalanceBy       topology.BalanceBy

@@ -24,19 +24,6 @@ func (n *Node) OnTransition(f hooks.TransitionFunc) {
 	n.declareDataHook(topology.HookTransition)
 }
 
-// DeclareStoreUsesWrite records that the program changes its store only through Write.
-func (n *Node) DeclareStoreUsesWrite() { n.declareDataHook(topology.HookUsesWrite) }
-
-// recordGracefulStop lets the next process claim that the store has not crashed; see fsm.RegisterNode.
-func (n *Node) recordGracefulStop() {
-	if n.Stores.declaredHooks()&topology.HookUsesWrite == 0 {
-		return
-	}
-	if err := n.identity.MarkStopped(); err != nil {
-		n.logger.Warn("cannot record the graceful stop: the next start treats it as a crash", "error", err)
-	}
-}
-
 // declareDataHook records that the program has a hook for its data. Registering a hook cannot return an error, so a
 // running node with StorageNone terminates with the error that Start would have returned.
 func (n *Node) declareDataHook(kind topology.HookSet) {

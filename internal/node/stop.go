@@ -228,7 +228,7 @@ func (n *Node) stopOnRequest(ctx context.Context) error {
 			return ErrLeft
 		}
 		n.stopMachines()
-		n.recordGracefulStop()
+		n.recordStop(m)
 	}
 	n.terminate(ErrStopped)
 	return nil

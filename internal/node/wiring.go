@@ -90,7 +90,8 @@ func (n *Node) connectMember(m *member, j *join.Joiner, target join.Target) {
 		Joiner: j, Self: &m.record, Store: m.store, Gossip: m.gossip, Leases: m.leases, Client: m.client,
 		Peers: m.peers, Proposer: m.proposer, Ownership: m.ownership, Workloads: m.workloads, Reporter: m.reporter,
 		DeclaredHooks: n.Stores.declaredHooks, Declarations: n.Stores.declarations,
-		RegistrationError: &n.Readiness.RegistrationError, HooksCtx: m.hooksCtx, CancelHooks: m.cancelHooks,
+		StoppedIncarnation: n.stoppedIncarnation(),
+		RegistrationError:  &n.Readiness.RegistrationError, HooksCtx: m.hooksCtx, CancelHooks: m.cancelHooks,
 		EndWork: m.endWorkToLeave, ResumeWork: func() { m.mount.Refuses.Store(false) },
 	}
 	n.Readiness.Identity = n.identity
@@ -236,6 +237,7 @@ func (n *Node) newRecord(clusterPort net.Addr) topology.Node {
 		Tables:       fsm.DeclaredNames(n.Stores.declarations),
 		Storage:      n.config.Storage,
 
+		StoreUsesWrite:    n.config.StoreUsesWrite,
 		RoleChangeTimeout: n.config.RoleChangeTimeout,
 		Release:           version.Release,
 		MinClusterVersion: version.Cluster().Min,

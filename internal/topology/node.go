@@ -64,6 +64,8 @@ type Node struct {
 	Storage Storage `json:",omitempty"`
 	// Hooks has the kinds of hooks that the process has registered for a store of its own.
 	Hooks HookSet `json:",omitempty"`
+	// StoreUsesWrite is the node's option of that name.
+	StoreUsesWrite bool `json:",omitempty"`
 	// StoreGeneration increases each time the program reports that this store has lost its data.
 	StoreGeneration uint64 `json:",omitempty"`
 	// ReportsPositions reports whether the program has durable tables or OnPosition. See [Election].

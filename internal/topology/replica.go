@@ -84,7 +84,7 @@ type Replica struct {
 	// UpToDate reports whether the replica should still have every acknowledged write: since it left the
 	// in-sync set, the partition has had too few in-sync replicas to accept one. KIP-966 calls it an eligible leader.
 	UpToDate bool `json:",omitempty"`
-	// Unverified reports whether an own store has restarted, and nothing shows yet that it has kept its last writes.
+	// Unverified reports whether an own store may differ from the primary's, because one of them has crashed.
 	Unverified bool `json:",omitempty"`
 	// Readmitted reports whether the replica has become in-sync without a copy, at the start of its session.
 	Readmitted bool `json:",omitempty"`

@@ -12,14 +12,12 @@ const (
 	HookTransition
 	// HookPosition stands for OnPosition.
 	HookPosition
-	// HookUsesWrite stands for DeclareStoreUsesWrite, which a program calls along with its hooks.
-	HookUsesWrite
 
 	// CopyHooks are the kinds of hooks that copy data.
 	CopyHooks = HookPartitionChange | HookTransition
 )
 
-// HasOwnStore reports whether the program has any of the hooks of a [HookSet].
+// HasOwnStore reports whether the program has OnTransition, OnPartitionChange or OnPosition.
 func (n *Node) HasOwnStore() bool { return n.Hooks != 0 }
 
 // ReasonNoCopyHook explains [Topology.NeedsCopyHook] to the user.

@@ -103,7 +103,8 @@ func (c RegisterNode) register(d *draft) Outcome {
 		d.forgetAbsentee(n.ID, "")
 	}
 	d.reassignFormerReplicas(n)
-	d.reactivateReplicas(n, returnEvent(lostData, lostStore, sameDataDir && c.mayHaveLostWrites(old)))
+	hasCrashed := sameDataDir && n.Incarnation != old.Incarnation && c.StoppedIncarnation != old.Incarnation
+	d.reactivateReplicas(n, returnEvent(lostData, lostStore, hasCrashed && !n.HasTables))
 	for _, partition := range takenOver {
 		d.reassignStateless(partition, n.ID)
 	}
@@ -174,13 +175,6 @@ func (d *draft) updateNodeRecord(n, old *topology.Node) Outcome {
 	n.ReportsPositions = old.ReportsPositions // An election in progress depends on it.
 	d.putNode(n)
 	return changed()
-}
-
-// mayHaveLostWrites reports whether an own store may lack writes that it had under the record old: its process has
-// crashed, or it has restarted and OnPosition can show whether an operator has restored an older database.
-func (c RegisterNode) mayHaveLostWrites(old *topology.Node) bool {
-	hasRestarted := c.Node.Incarnation != old.Incarnation
-	return hasRestarted && !c.Node.HasTables && (c.StoppedIncarnation != old.Incarnation || c.Node.ReportsPositions)
 }
 
 // returnEvent returns what a registration means for the node's replicas.

@@ -335,7 +335,7 @@ func checkElection(t *topology.Topology, p *topology.Partition, report reportFun
 			return // checkPartition has reported it.
 		}
 		if (r.Position != topology.Position{} || r.Committed != topology.Position{}) && !p.ComparesPositionOf(r.Node) {
-			report("%s has a position, but the partition is not offline", r.Node)
+			report("%s has a position that the partition does not compare", r.Node)
 		}
 		if r.State == topology.ReplicaInSync && p.Lost {
 			report("%s is in-sync, but the partition is marked as lost", r.Node)

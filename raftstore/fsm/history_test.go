@@ -90,15 +90,16 @@ func (h *history) run(steps int) error {
 		ClusterName: "test", PartitionCount: 1 + h.pick(8), ReplicationFactor: 1 + h.pick(4),
 		AllowUncleanPromotion: h.pick(4) == 0,
 	}}}
-	hooks := [][]topology.HookSet{
-		{topology.HookTransition, 0, 0}, {topology.HookTransition, 0, 0}, {topology.HookUsesWrite},
-	}[h.pick(3)]
+	hooks, usesWrite := []topology.HookSet{topology.HookTransition, 0, 0}, h.pick(3) == 0
+	if usesWrite {
+		hooks = hooks[:1]
+	}
 	for i := range 1 + h.pick(7) {
 		first = append(first, RegisterNode{
 			Node: topology.Node{
 				ID: nodeName(i), UUID: nodeName(i) + "-0", Incarnation: 1, Weight: 1 + h.pick(3),
 				ReportsPositions: h.pick(3) != 0, RideThrough: time.Second,
-				Hooks: hooks[h.pick(len(hooks))],
+				Hooks: hooks[h.pick(len(hooks))], StoreUsesWrite: usesWrite,
 			},
 		})
 	}

@@ -15,7 +15,7 @@ func TestNewNodeRecord_KeepsOnlyWhatANodeMayDeclare(t *testing.T) {
 	t.Parallel()
 	declared := strings.Fields(`ID UUID Incarnation Name IP RaftAddr GossipAddr Zone Weight ForwardOnly NonVoter
 		Services HasTables Tables Workloads Storage Hooks StoreGeneration ReportsPositions RideThrough
-		RoleChangeTimeout Release MinClusterVersion MaxClusterVersion`)
+		StoreUsesWrite RoleChangeTimeout Release MinClusterVersion MaxClusterVersion`)
 	computedByRegister := []string{"MachineVersions", "Newcomer"}
 
 	var request topology.Node

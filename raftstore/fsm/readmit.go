@@ -54,7 +54,7 @@ func (d *draft) hasOwnStore(r topology.Replica) bool { return d.next.Node(r.Node
 func (d *draft) mayBeReadmitted(p *topology.Partition, r topology.Replica) bool {
 	needsCopies := func(other topology.Replica) bool { // Without Write there is no minimum. Tables must catch up.
 		n := d.next.Node(other.Node)
-		return n.Hooks&topology.HookUsesWrite == 0 || n.HasTables
+		return !n.StoreUsesWrite || !n.HasOwnStore() || n.HasTables
 	}
 	hasLostWrites := p.LossIndex == d.index // r may have some that the primary now lacks.
 	if r.State != topology.ReplicaOut || r.Missed || r.Emptied || hasLostWrites ||

@@ -29,7 +29,7 @@ import (
 //	         [positions]                         set Node.ReportsPositions
 //	         [forwards] [nonvoter]               set Node.ForwardOnly, Node.NonVoter
 //	         [generation=1]                      set Node.StoreGeneration
-//	         [hook] [uses-write]                 set Node.Hooks to HookTransition, and add HookUsesWrite
+//	         [hook] [uses-write]                 set Node.Hooks to HookTransition, and also Node.StoreUsesWrite
 //	         [stopped=1]                         set RegisterNode.StoppedIncarnation
 //	position a 5 [committed=4] [epoch=1]         a reports sequence 5 for partition 0
 //	fail a [reason] [inc=1]
@@ -143,7 +143,7 @@ func (s *script) parse(line string) []Command {
 				n.Hooks = topology.HookTransition
 			}
 			if slices.Contains(words, "uses-write") {
-				n.Hooks = topology.HookTransition | topology.HookUsesWrite
+				n.Hooks, n.StoreUsesWrite = topology.HookTransition, true
 			}
 			flags := []string{
 				"positions", "volatile", "leaving", "forwards", "nonvoter", "tables", "on-disk", "hook", "uses-write",

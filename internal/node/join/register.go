@@ -33,21 +33,22 @@ const leaseCheckInterval = 5 * time.Second
 // Set the exported fields before the first call. Its methods are safe for concurrent use.
 type Membership struct {
 	*Joiner
-	Self              *topology.Node
-	Store             *raftstore.Store
-	Gossip            *gossip.Gossip
-	Leases            *lease.Leases
-	Client            *peer.Client
-	Peers             *mesh.Directory
-	Proposer          *propose.Proposer
-	Ownership         *ownership.Manager
-	Workloads         *workloads.Set
-	Reporter          *report.Reporter
-	DeclaredHooks     func() topology.HookSet
-	Declarations      []fsm.TableDeclaration  // the tables that this node registers
-	RegistrationError *atomic.Pointer[string] // see lifecycle.Readiness
-	HooksCtx          context.Context         // the parent context of all hooks
-	CancelHooks       context.CancelFunc
+	Self               *topology.Node
+	Store              *raftstore.Store
+	Gossip             *gossip.Gossip
+	Leases             *lease.Leases
+	Client             *peer.Client
+	Peers              *mesh.Directory
+	Proposer           *propose.Proposer
+	Ownership          *ownership.Manager
+	Workloads          *workloads.Set
+	Reporter           *report.Reporter
+	DeclaredHooks      func() topology.HookSet
+	StoppedIncarnation uint64                  // see fsm.RegisterNode
+	Declarations       []fsm.TableDeclaration  // the tables that this node registers
+	RegistrationError  *atomic.Pointer[string] // see lifecycle.Readiness
+	HooksCtx           context.Context         // the parent context of all hooks
+	CancelHooks        context.CancelFunc
 	// EndWork ends the application's requests before the node leaves. ResumeWork admits them again if it stays.
 	EndWork    func(context.Context)
 	ResumeWork func()
@@ -194,7 +195,7 @@ func (r *Registration) Submit(ctx context.Context) error {
 	record.Hooks = m.DeclaredHooks()
 	result, err := m.Proposer.ProposeWithin(ctx, r.registrar.Timeout(), fsm.RegisterNode{
 		Node: record, Leaving: r.leaveRequested, Bootstraps: m.MayBootstrap(), Tables: m.Declarations,
-		StoppedIncarnation: m.identity.StoppedRun(),
+		StoppedIncarnation: m.StoppedIncarnation,
 	})
 	if r.leaveRequested && errors.Is(cmp.Or(err, result.Err()), topology.ErrNotFound) {
 		return ErrLeft // The cluster has removed the record, so the node must not join as a new one.

@@ -5,6 +5,7 @@ import (
 	"context"
 	"fmt"
 	"log/slog"
+	"maps"
 	"slices"
 	"strings"
 	"sync/atomic"
@@ -264,11 +265,29 @@ func PendingReplicaWork(t *topology.Topology, nodeID string, isNewOwner bool) st
 			waiting = append(waiting, p)
 		}
 	}
-	if len(waiting) == 0 {
+	if len(waiting) == 0 || (!isNewOwner && self != nil && self.StoreUsesWrite && allNodesMustCatchUp(t)) {
 		return ""
 	}
 	return fmt.Sprintf("%d of %d partitions need a copy before another node may stop: %s",
 		len(waiting), len(t.Partitions), describeCopies(t, waiting))
+}
+
+// allNodesMustCatchUp reports whether all partitions accept writes, but each active node with replicas has one that
+// has gone out. That follows a stop of all nodes. If each waited for its copies, none would take requests.
+func allNodesMustCatchUp(t *topology.Topology) bool {
+	mustCatchUp := make(map[string]bool)
+	for _, p := range t.Partitions {
+		if p.Primary == "" || t.LacksMinimum(p) {
+			return false
+		}
+		for _, r := range p.Replicas {
+			isTarget := p.Move != nil && p.Move.To == r.Node
+			if t.Active(r.Node) {
+				mustCatchUp[r.Node] = mustCatchUp[r.Node] || (r.NeedsCopy() && !isTarget)
+			}
+		}
+	}
+	return !slices.Contains(slices.Collect(maps.Values(mustCatchUp)), false)
 }
 
 // describeCopies names one copy of the given partitions. It prefers a failed one, because that may need an operator.

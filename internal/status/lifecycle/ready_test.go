@@ -45,6 +45,39 @@ func TestReady_NewNodeWaitsForReplicas(t *testing.T) {
 	}
 }
 
+func TestReady_DoesNotWaitIfEveryNodeHasToCatchUp(t *testing.T) {
+	t.Parallel()
+	for name, tc := range map[string]struct {
+		change  func(*topology.Topology)
+		isReady bool
+	}{
+		"every node has to": {func(*topology.Topology) {}, true},
+		"c is complete": {
+			func(t *topology.Topology) { t.Partitions[2].Replicas[2].State = topology.ReplicaInSync }, false,
+		},
+		"c is the target of a move": {
+			func(t *topology.Topology) { t.Partitions[2].Move = &topology.Move{To: "c"} }, false,
+		},
+		"writes are refused": {func(t *topology.Topology) { t.Settings.MinInSyncReplicas = 3 }, false},
+	} {
+		topo := &topology.Topology{Config: topology.Config{PartitionCount: 3, ReplicationFactor: 3}}
+		ids := []string{"a", "b", "c"}
+		for i, id := range ids {
+			topo.Nodes = append(topo.Nodes, &topology.Node{ID: id, State: topology.NodeActive, StoreUsesWrite: true})
+			p := &topology.Partition{Index: i, Primary: ids[(i+1)%3]}
+			for _, holder := range ids {
+				p.Replicas = append(p.Replicas, topology.Replica{Node: holder, State: topology.ReplicaInSync})
+			}
+			p.Replica(id).State = topology.ReplicaOut
+			topo.Partitions = append(topo.Partitions, p)
+		}
+		tc.change(topo)
+		if pending := PendingReplicaWork(topo, "a", false); (pending == "") != tc.isReady {
+			t.Errorf("%s: a waits for %q, want ready: %t", name, pending, tc.isReady)
+		}
+	}
+}
+
 // TestReady_NewNodeWaitsForFaultTolerantQuorum checks that a new node is not ready until the quorum
 // can survive another failure. Otherwise replacing the next machine could lose the quorum permanently.
 func TestReady_NewNodeWaitsForFaultTolerantQuorum(t *testing.T) {

@@ -89,7 +89,6 @@ func newHookStore(p process, dir string, copyDuration time.Duration) *hookStore 
 		records: make(map[string]record), highestEpochs: make(map[int]uint64), promotions: make(map[int]uint64),
 	}
 	p.node.OnTransition(s.transition)
-	p.node.DeclareStoreUsesWrite()
 	if p.release != smallerRelease {
 		p.node.OnSplit(s.split)
 	}

@@ -112,6 +112,7 @@ func (w *world) declare(node *clusterkit.ClusterKit) app {
 
 func (w *world) configure(i int, options *clusterkit.Options) {
 	options.Storage = w.feature.storage
+	options.StoreUsesWrite = w.feature.hasHooks
 	options.Failover.MinLease = w.minLease
 	options.Withdraw = w.withdraw
 	options.SlowStoreThreshold = w.slowStoreThreshold
