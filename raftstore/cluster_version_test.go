@@ -12,6 +12,7 @@ import (
 	"github.com/skshohagmiah/clusterkit/internal/topology"
 	"github.com/skshohagmiah/clusterkit/internal/version"
 	"github.com/skshohagmiah/clusterkit/raftstore/fsm"
+	"github.com/skshohagmiah/clusterkit/raftstore/recovery"
 )
 
 // futureVersion is the first cluster version that this build does not support.
@@ -129,7 +130,7 @@ func TestApply_UnsupportedClusterVersionStopsNode(t *testing.T) {
 		}
 		m.crash()
 
-		_, err := OpenStopped(m.dir, m.name)
+		_, err := recovery.OpenStopped(m.dir, m.name)
 		wantIncompatible(t, err)
 	})
 }

@@ -13,10 +13,7 @@ import (
 )
 
 // Server identifies a node to Raft.
-type Server struct {
-	UUID    string // the Raft server ID
-	Address string // host:port of the cluster port
-}
+type Server = transport.Server
 
 // Consensus returns this node's current view of the Raft state.
 func (s *Store) Consensus() fsm.RaftStatus {
@@ -48,7 +45,7 @@ func (s *Store) Consensus() fsm.RaftStatus {
 
 // Servers returns the newest Raft configuration, in the order in which its servers were added. All of them are voters.
 // The configuration may be uncommitted, and has the address that each voter had when it was promoted.
-func (s *Store) Servers() []Server { return fromRaftServers(s.servers()) }
+func (s *Store) Servers() []Server { return transport.FromRaftServers(s.servers()) }
 
 // Members returns the nodes that receive the log: the voters, and the other nodes of the topology that are
 // not retired. It takes O(nodes + partitions) time.
@@ -80,14 +77,6 @@ func (s *Store) lastKnownTopology() *topology.Topology {
 		}
 	}
 	return t
-}
-
-func fromRaftServers(servers []raft.Server) []Server {
-	out := make([]Server, len(servers))
-	for i, server := range servers {
-		out[i] = Server{UUID: string(server.ID), Address: transport.HostPort(server.ID, server.Address)}
-	}
-	return out
 }
 
 // servers returns the newest configuration.

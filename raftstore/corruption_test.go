@@ -20,6 +20,7 @@ import (
 	"go.etcd.io/bbolt"
 
 	"github.com/skshohagmiah/clusterkit/internal/testutil/bubble"
+	"github.com/skshohagmiah/clusterkit/raftstore/recovery"
 )
 
 var (
@@ -89,7 +90,7 @@ func readDurableState(dir string) (_ durableState, err error) {
 	if err := errors.Join(err, voteErr, s.Err(), s.Close(), id.Close()); err != nil {
 		return state, err
 	}
-	stopped, err := OpenStopped(dir, "node-1")
+	stopped, err := recovery.OpenStopped(dir, "node-1")
 	if err != nil {
 		return state, err
 	}

@@ -60,8 +60,8 @@
 //
 // # Disaster recovery
 //
-// If a majority of the voters is permanently lost, [OpenStopped] reads the DataDir of a stopped survivor, and
-// the Recover method of its result replaces the Raft configuration with one that lists only the survivors.
+// If a majority of the voters is permanently lost, [recovery] reads the DataDir of a stopped survivor, and replaces its
+// Raft configuration with one that lists only the survivors.
 //
 // [ClusterKit.Snapshot]: https://pkg.go.dev/github.com/skshohagmiah/clusterkit#ClusterKit.Snapshot
 // [ClusterKit.Watch]: https://pkg.go.dev/github.com/skshohagmiah/clusterkit#ClusterKit.Watch
@@ -75,5 +75,6 @@
 // [lease]: https://pkg.go.dev/github.com/skshohagmiah/clusterkit/raftstore/lease
 // [operator]: https://pkg.go.dev/github.com/skshohagmiah/clusterkit/raftstore/operator
 // [propose]: https://pkg.go.dev/github.com/skshohagmiah/clusterkit/raftstore/propose
+// [recovery]: https://pkg.go.dev/github.com/skshohagmiah/clusterkit/raftstore/recovery
 // [transport]: https://pkg.go.dev/github.com/skshohagmiah/clusterkit/raftstore/internal/transport
 package raftstore

@@ -242,7 +242,8 @@ func TestFeed_SendsASnapshotAndThenEntries(t *testing.T) {
 
 		// A late copy of the snapshot must not undo the entry after it.
 		leader := c.leader().store
-		late := &sender{store: leader, term: leader.Term(), to: Server{nonVoter.id.UUID(), nonVoter.addr}}
+		to := Server{UUID: nonVoter.id.UUID(), Address: nonVoter.addr}
+		late := &sender{store: leader, term: leader.Term(), to: to}
 		if accepted, err := late.sendSnapshot(t.Context()); !accepted || err != nil {
 			t.Fatalf("the second snapshot: accepted %t, %v", accepted, err)
 		}

@@ -16,6 +16,7 @@ import (
 	"github.com/skshohagmiah/clusterkit/internal/topology"
 	"github.com/skshohagmiah/clusterkit/raftstore/fsm"
 	"github.com/skshohagmiah/clusterkit/raftstore/internal/disk"
+	"github.com/skshohagmiah/clusterkit/raftstore/recovery"
 )
 
 // FuzzApply checks that the state machine either applies an entry or snapshot completely, or fails the node.
@@ -100,7 +101,7 @@ func FuzzDataDir(f *testing.F) {
 		}
 		original[i] = b
 	}
-	intact, err := OpenStopped(dir, "node-1")
+	intact, err := recovery.OpenStopped(dir, "node-1")
 	if err != nil {
 		f.Fatal(err)
 	}
@@ -123,11 +124,11 @@ func FuzzDataDir(f *testing.F) {
 		replaceFile(t, files[i], b)
 		defer replaceFile(t, files[i], original[i])
 		fuzz.CheckAllocations(t, 64<<10+len(b), 64, func() {
-			if s, err := OpenStopped(dir, ""); err == nil {
+			if s, err := recovery.OpenStopped(dir, ""); err == nil {
 				_ = s.Close()
 			}
 		})
-		s, err := OpenStopped(dir, "")
+		s, err := recovery.OpenStopped(dir, "")
 		if err != nil {
 			if !strings.Contains(err.Error(), dir) {
 				t.Errorf("the error does not name the DataDir: %v", err)

@@ -15,12 +15,13 @@ import (
 
 	"github.com/skshohagmiah/clusterkit/internal/topology"
 	"github.com/skshohagmiah/clusterkit/raftstore/fsm"
+	"github.com/skshohagmiah/clusterkit/raftstore/recovery"
 )
 
 // mustOpenStopped opens the DataDir of a stopped member, and closes it when the test ends.
-func mustOpenStopped(t *testing.T, dir string) *StoppedStore {
+func mustOpenStopped(t *testing.T, dir string) *recovery.StoppedStore {
 	t.Helper()
-	s, err := OpenStopped(dir, "")
+	s, err := recovery.OpenStopped(dir, "")
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -33,7 +34,7 @@ func mustOpenStopped(t *testing.T, dir string) *StoppedStore {
 }
 
 // readState returns the state in the DataDir of a stopped member.
-func readState(t *testing.T, dir string) StoredState {
+func readState(t *testing.T, dir string) recovery.StoredState {
 	t.Helper()
 	s := mustOpenStopped(t, dir)
 	if err := s.Close(); err != nil {
@@ -43,7 +44,7 @@ func readState(t *testing.T, dir string) StoredState {
 }
 
 // recoverDir recovers a DataDir and returns the path of the backup.
-func recoverDir(t *testing.T, dir string, keep ...Survivor) string {
+func recoverDir(t *testing.T, dir string, keep ...recovery.Survivor) string {
 	t.Helper()
 	s := mustOpenStopped(t, dir)
 	r, err := s.State().PlanRecovery(keep)
@@ -193,7 +194,10 @@ func TestRecover_SingleSurvivorLeadsAndOthersRejoin(t *testing.T) {
 func TestRecover_TwoSurvivorsOfFive(t *testing.T) {
 	inBubble(t, func(t *testing.T) {
 		c, newest, laggard, last := newDivergedCluster(t)
-		keep := []Survivor{{newest.name, newest.addr}, {laggard.name, laggard.addr}}
+		keep := []recovery.Survivor{
+			{NodeID: newest.name, Address: newest.addr},
+			{NodeID: laggard.name, Address: laggard.addr},
+		}
 		recoverDir(t, newest.dir, keep...)
 		recoverDir(t, laggard.dir, keep[1], keep[0])
 		laggard.start()

@@ -13,9 +13,9 @@ import (
 	"github.com/hashicorp/raft"
 	"go.etcd.io/bbolt"
 
-	"github.com/skshohagmiah/clusterkit/internal/topology"
 	"github.com/skshohagmiah/clusterkit/raftstore/fsm"
 	"github.com/skshohagmiah/clusterkit/raftstore/internal/disk"
+	"github.com/skshohagmiah/clusterkit/raftstore/recovery"
 )
 
 // Each case recreates the files that a crash at one step of a recovery would leave, and then recovers again.
@@ -225,10 +225,18 @@ func TestOpenStopped_RejectsInvalidDataDir(t *testing.T) {
 		}},
 		"another cluster's identity": {prepare: func(t *testing.T) (string, []string) {
 			dir := newDataDir(t)
-			s := mustOpenStopped(t, dir)
-			s.state.Topology.ClusterID = "c-9"
-			err := s.writeRecoverySnapshot(s.state.Servers, s.state.LastIndex+1, time.Now())
-			if err := errors.Join(err, s.Close()); err != nil {
+			state := readState(t, dir)
+			state.Topology.ClusterID = "c-9"
+			state.Topology.Version = state.LastIndex + 1
+			id, err := disk.ReadExistingIdentity(dir, "")
+			if err != nil {
+				t.Fatal(err)
+			}
+			meta := raft.SnapshotMeta{
+				Index: state.Topology.Version, Term: state.LastTerm,
+				Configuration: state.Configuration, ConfigurationIndex: 1,
+			}
+			if err := errors.Join(disk.ReplaceLog(id, meta, state.Topology), id.Close()); err != nil {
 				t.Fatal(err)
 			}
 			return dir, []string{identityFile, "c-9", "c-1"}
@@ -257,7 +265,7 @@ func TestOpenStopped_RejectsInvalidDataDir(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			inBubble(t, func(t *testing.T) {
 				dir, want := tt.prepare(t)
-				s, err := OpenStopped(dir, tt.node)
+				s, err := recovery.OpenStopped(dir, tt.node)
 				if err == nil {
 					_ = s.Close()
 				}
@@ -351,86 +359,20 @@ func newestSnapshot(t *testing.T, dir string) string {
 	return filepath.Join(dir, snapshotDir, metas[0].ID)
 }
 
-func TestRecoveryPlan_ValidatesSurvivors(t *testing.T) {
-	t.Parallel()
-	node := func(id string) *topology.Node {
-		return &topology.Node{ID: id, UUID: "uuid-" + id, RaftAddr: id + ":9001", State: topology.NodeActive}
-	}
-	partition := func(i int, replicas ...topology.Replica) *topology.Partition {
-		return &topology.Partition{ID: topology.PartitionID(i), Index: i, Epoch: 1, Replicas: replicas}
-	}
-	inSync := func(id string) topology.Replica { return topology.Replica{Node: id, State: topology.ReplicaInSync} }
-	learner := func(id string) topology.Replica { return topology.Replica{Node: id, State: topology.ReplicaLearner} }
-	state := StoredState{NodeID: "a", UUID: "uuid-a"}
-	state.Topology = &topology.Topology{
-		Nodes: []*topology.Node{node("a"), node("b"), node("c")},
-		Partitions: []*topology.Partition{
-			partition(0, inSync("a"), inSync("b")), partition(1, inSync("b"), inSync("c")),
-			partition(2, learner("a"), inSync("c")), partition(3),
-			{ID: topology.PartitionID(4), Index: 4}, // never placed
-		},
-	}
-	removed := state
-	removed.UUID = "uuid-old"
-	tests := map[string]struct {
-		state StoredState
-		keep  []Survivor
-		want  string // the plan's summary, or a substring of the error
-	}{
-		"alone":        {state, nil, "[a:9001] gone b, c offline [1 2 3]"},
-		"alone, moved": {state, []Survivor{{"a", "new:1"}}, "[new:1] gone b, c offline [1 2 3]"},
-		"two":          {state, []Survivor{{"b", "b:1"}, {"a", "a:1"}}, "[a:1 b:1] gone c offline [2 3]"},
-		"all": {
-			state, []Survivor{{"b", "b:1"}, {"a", "a:1"}, {"c", "c:1"}}, "a stale one could win the election",
-		},
-		"without self":  {state, []Survivor{{"b", "b:1"}}, "does not list this node, a"},
-		"unknown":       {state, []Survivor{{"a", "a:1"}, {"x", "x:1"}}, "has a, b, c"},
-		"twice":         {state, []Survivor{{"a", "a:1"}, {"a", "a:2"}}, "every node once"},
-		"same address":  {state, []Survivor{{"a", "a:1"}, {"b", "a:1"}}, "different address"},
-		"no port":       {state, []Survivor{{"a", "a"}}, "the last known was a:9001"},
-		"no host":       {state, []Survivor{{"a", ":1"}}, "host:port"},
-		"removed since": {removed, nil, "not in the topology"},
-	}
-	for name, tt := range tests {
-		t.Run(name, func(t *testing.T) {
-			t.Parallel()
-			plan, err := tt.state.PlanRecovery(tt.keep)
-			if err != nil {
-				wantError(t, err, tt.want)
-				return
-			}
-			var addrs []string
-			for i, v := range plan.Voters {
-				if v.UUID != plan.Survivors[i].UUID {
-					t.Errorf("voter %+v for %s", v, plan.Survivors[i].ID)
-				}
-				addrs = append(addrs, v.Address)
-			}
-			var offline []int
-			for _, p := range plan.Offline {
-				offline = append(offline, p.Index)
-			}
-			if got := fmt.Sprintf("%v gone %s offline %v", addrs, nodeIDs(plan.Lost), offline); got != tt.want {
-				t.Errorf("got  %s\nwant %s", got, tt.want)
-			}
-		})
-	}
-}
-
 // A regular file at the path of the new snapshot makes the recovery fail after the backup.
 func TestRecover_ErrorNamesBackup(t *testing.T) {
 	inBubble(t, func(t *testing.T) {
 		dir := newDataDir(t)
 		before := readState(t, dir)
 		s := mustOpenStopped(t, dir)
-		_, err := s.Recover(RecoveryPlan{}, time.Now())
+		_, err := s.Recover(recovery.Plan{}, time.Now())
 		wantError(t, err, "no voters")
 		name := fmt.Sprintf("%d-%d-%d.tmp", before.LastTerm, before.LastIndex+fsm.RecoveryGap, time.Now().UnixMilli())
 		if err := errors.Join(os.MkdirAll(filepath.Join(dir, snapshotDir), 0o700),
 			os.WriteFile(filepath.Join(dir, snapshotDir, name), nil, 0o600)); err != nil {
 			t.Fatal(err)
 		}
-		backup, err := s.Recover(RecoveryPlan{Voters: before.Servers}, time.Now())
+		backup, err := s.Recover(recovery.Plan{Voters: before.Servers}, time.Now())
 		wantError(t, err, name, backup, "to roll back")
 		if err := s.Close(); err != nil {
 			t.Fatal(err)
@@ -440,26 +382,4 @@ func TestRecover_ErrorNamesBackup(t *testing.T) {
 			t.Errorf("got state %+v, want %+v", after, before)
 		}
 	})
-}
-
-func TestVerifyRecovery_DetectsMismatch(t *testing.T) {
-	t.Parallel()
-	voters := []Server{{UUID: "a", Address: "a:1"}}
-	before := StoredState{State: disk.State{LastIndex: 4, LastTerm: 2}}
-	after := StoredState{
-		State: disk.State{LastIndex: 7, LastTerm: 2, Topology: &topology.Topology{Version: 7}}, Servers: voters,
-	}
-	if err := verifyRecovery(before, after, 7, voters); err != nil {
-		t.Error(err)
-	}
-	wrongIndex, wrongTerm, wrongVersion, wrongServers := after, after, after, after
-	wrongIndex.LastIndex = 6
-	wrongTerm.LastTerm = 1
-	wrongVersion.Topology = &topology.Topology{Version: 5}
-	wrongServers.Servers = []Server{{UUID: "b", Address: "a:1"}}
-	for want, mismatched := range map[string]StoredState{
-		"6 of term 2": wrongIndex, "7 of term 1": wrongTerm, "version 5": wrongVersion, "voters": wrongServers,
-	} {
-		wantError(t, verifyRecovery(before, mismatched, 7, voters), want)
-	}
 }

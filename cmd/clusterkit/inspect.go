@@ -9,7 +9,7 @@ import (
 	"text/tabwriter"
 
 	"github.com/skshohagmiah/clusterkit/internal/topology"
-	"github.com/skshohagmiah/clusterkit/raftstore"
+	"github.com/skshohagmiah/clusterkit/raftstore/recovery"
 )
 
 // inspectCmd shows the Raft state in the data directory of a stopped node.
@@ -31,7 +31,7 @@ Example:
 
 // Run opens the data directory and prints a summary.
 func (c *inspectCmd) Run(e *env) error {
-	store, err := raftstore.OpenStopped(c.DataDir, "")
+	store, err := recovery.OpenStopped(c.DataDir, "")
 	if err != nil {
 		return err
 	}
@@ -44,7 +44,7 @@ func (c *inspectCmd) Run(e *env) error {
 }
 
 // printDataDir prints a summary of a data directory as text.
-func printDataDir(out io.Writer, state raftstore.StoredState) {
+func printDataDir(out io.Writer, state recovery.StoredState) {
 	t := state.Topology
 	w := tabwriter.NewWriter(out, 0, 0, columnGap, ' ', 0)
 	row := func(name, format string, args ...any) {
@@ -84,7 +84,7 @@ func formatNodeState(n *topology.Node) string {
 
 // formatServers lists the voters of a Raft configuration.
 // It identifies each server by node ID, or by UUID if the server is not in the topology.
-func formatServers(t *topology.Topology, servers []raftstore.Server) string {
+func formatServers(t *topology.Topology, servers []recovery.Server) string {
 	var out []string
 	for _, s := range servers {
 		name := s.UUID
@@ -127,7 +127,7 @@ type nodeJSON struct {
 	Reason   string `json:"down_reason,omitempty"`
 }
 
-func newInspectJSON(state raftstore.StoredState) inspectJSON {
+func newInspectJSON(state recovery.StoredState) inspectJSON {
 	out := inspectJSON{
 		DataDir: state.Dir, NodeID: state.NodeID, UUID: state.UUID, ClusterID: state.ClusterID,
 		ClusterName: state.Topology.Config.ClusterName,

@@ -7,7 +7,7 @@ import (
 	"strings"
 
 	"github.com/skshohagmiah/clusterkit/internal/topology"
-	"github.com/skshohagmiah/clusterkit/raftstore"
+	"github.com/skshohagmiah/clusterkit/raftstore/recovery"
 )
 
 // recoverCmd rewrites the Raft configuration of a stopped node after a permanent loss of quorum.
@@ -19,7 +19,7 @@ type recoverCmd struct {
 }
 
 // survivor is a value of --keep, written as NODE=RAFT_ADDR.
-type survivor raftstore.Survivor
+type survivor recovery.Survivor
 
 // UnmarshalText implements encoding.TextUnmarshaler.
 func (s *survivor) UnmarshalText(b []byte) error {
@@ -58,14 +58,14 @@ The command first copies the Raft log, the snapshots and the node identity to DI
 
 // Run prints the recovery plan and, with --yes, applies it.
 func (c *recoverCmd) Run(e *env) (err error) {
-	store, err := raftstore.OpenStopped(c.DataDir, c.Node)
+	store, err := recovery.OpenStopped(c.DataDir, c.Node)
 	if err != nil {
 		return fmt.Errorf("%w\nNothing was changed. Do not delete any data directory while the quorum is lost", err)
 	}
 	defer func() { err = errors.Join(err, store.Close()) }()
-	keep := make([]raftstore.Survivor, len(c.Keep))
+	keep := make([]recovery.Survivor, len(c.Keep))
 	for i, k := range c.Keep {
-		keep[i] = raftstore.Survivor(k)
+		keep[i] = recovery.Survivor(k)
 	}
 	state := store.State()
 	plan, err := state.PlanRecovery(keep)
@@ -94,7 +94,7 @@ func (c *recoverCmd) Run(e *env) (err error) {
 }
 
 // printRecoveryPlan prints the new voters and the consequences of the recovery.
-func printRecoveryPlan(out io.Writer, state raftstore.StoredState, plan raftstore.RecoveryPlan) {
+func printRecoveryPlan(out io.Writer, state recovery.StoredState, plan recovery.Plan) {
 	safePrintf(out, "The recovery makes these the only voters: %s\n", formatServers(state.Topology, plan.Voters))
 	kept, total := countKeptVoters(state, plan)
 	if kept > total/2 {
@@ -139,7 +139,7 @@ func printMinInSync(out io.Writer, t *topology.Topology) {
 }
 
 // countKeptVoters returns how many of the current voters the recovery keeps, and their total number.
-func countKeptVoters(state raftstore.StoredState, plan raftstore.RecoveryPlan) (kept, total int) {
+func countKeptVoters(state recovery.StoredState, plan recovery.Plan) (kept, total int) {
 	for _, s := range state.Servers {
 		for _, v := range plan.Voters {
 			if v.UUID == s.UUID {

@@ -92,7 +92,7 @@ var layers = []layer{
 		"hooks/ownership",
 	}},
 	{name: "components", rows: []string{
-		components + "  client",
+		components + "  client  raftstore/recovery",
 		"raftstore/internal/disk  raftstore/internal/transport",
 	}},
 	{name: "parts of components", rows: []string{
@@ -136,7 +136,7 @@ var owners = []owner{
 	// One package wraps each large library, so an upgrade concerns only that package. Benchmarks build other systems.
 	{"github.com/hashicorp/memberlist", "gossip  bench/..."},
 	{"github.com/hashicorp/raft-boltdb/...  go.etcd.io/bbolt/...", "raftstore/internal/disk  bench/..."},
-	{"github.com/hashicorp/...", "raftstore  raftstore/internal/...  bench/..."},
+	{"github.com/hashicorp/...", "raftstore  raftstore/internal/...  raftstore/recovery  bench/..."},
 	{"github.com/buraksezer/consistent", "ring/hashring  bench/..."},
 	{"github.com/cockroachdb/pebble/...", "replica/internal/storage/...  bench/...  examples/..."},
 	{"github.com/maypok86/otter/...", "cache"},

@@ -8,7 +8,7 @@ import (
 
 	"github.com/skshohagmiah/clusterkit"
 	"github.com/skshohagmiah/clusterkit/internal/testutil/bubble"
-	"github.com/skshohagmiah/clusterkit/raftstore"
+	"github.com/skshohagmiah/clusterkit/raftstore/recovery"
 	"github.com/skshohagmiah/clusterkit/topology"
 )
 
@@ -57,7 +57,7 @@ func TestRecovery_LeavesARejoinedNodeALogWithoutAGap(t *testing.T) {
 // recoverNode makes a stopped node the only voter, like "clusterkit recover".
 func recoverNode(t *testing.T, dataDir string) {
 	t.Helper()
-	store, err := raftstore.OpenStopped(dataDir, "")
+	store, err := recovery.OpenStopped(dataDir, "")
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -149,9 +149,13 @@ func noStateError(dir string) error {
 		"choose a node that was a member, or let this one join", dir)
 }
 
-// ReplaceLog writes a snapshot with the indexes, term and configuration in meta. It then empties the log, so that no
-// older configuration remains in it. meta.Index must exceed the log's last index, and the log must not be open.
-func ReplaceLog(id *Identity, meta raft.SnapshotMeta, snapshot raft.FSMSnapshot) (err error) {
+// ReplaceLog writes a snapshot of t with the indexes, term and configuration in meta. It then empties the log, so that
+// no older configuration remains in it. meta.Index must exceed the log's last index, and the log must not be open.
+func ReplaceLog(id *Identity, meta raft.SnapshotMeta, t *topology.Topology) (err error) {
+	snapshot, err := fsm.EncodeSnapshot(t)
+	if err != nil {
+		return fmt.Errorf("raftstore: write snapshot: %w", err)
+	}
 	db, err := openBolt(id)
 	if err != nil {
 		return err
@@ -172,7 +176,11 @@ func ReplaceLog(id *Identity, meta raft.SnapshotMeta, snapshot raft.FSMSnapshot)
 	if err != nil {
 		return err
 	}
-	if err := snapshot.Persist(sink); err != nil {
+	if _, err := sink.Write(snapshot); err != nil {
+		_ = sink.Cancel() // Its error would hide the original one.
+		return fmt.Errorf("raftstore: write snapshot: %w", err)
+	}
+	if err := sink.Close(); err != nil {
 		return err
 	}
 	first, err := logs.FirstIndex()

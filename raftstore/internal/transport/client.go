@@ -81,6 +81,21 @@ func HostPort(id raft.ServerID, addr raft.ServerAddress) string {
 	return strings.TrimPrefix(string(addr), string(id)+"@")
 }
 
+// Server identifies a node to Raft.
+type Server struct {
+	UUID    string // the Raft server ID
+	Address string // host:port of the cluster port
+}
+
+// FromRaftServers converts the servers of a Raft configuration.
+func FromRaftServers(servers []raft.Server) []Server {
+	out := make([]Server, len(servers))
+	for i, server := range servers {
+		out[i] = Server{UUID: string(server.ID), Address: HostPort(server.ID, server.Address)}
+	}
+	return out
+}
+
 // call sends a request to a server and decodes the response into resp. fallback is the server's address in
 // the Raft configuration. size is the approximate payload in bytes, and extends the timeout.
 //

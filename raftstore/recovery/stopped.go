@@ -1,10 +1,14 @@
-package raftstore
+package recovery
 
 import (
 	"errors"
 
 	"github.com/skshohagmiah/clusterkit/raftstore/internal/disk"
+	"github.com/skshohagmiah/clusterkit/raftstore/internal/transport"
 )
+
+// Server identifies a node to Raft.
+type Server = transport.Server
 
 // StoredState is the Raft state in the DataDir of a stopped node, after all checksums have been verified and the
 // whole log has been replayed.
@@ -20,7 +24,7 @@ type StoredState struct {
 // StoppedStore gives access to the DataDir of a stopped node, and holds its lock until Close. It is not safe for
 // concurrent use.
 type StoppedStore struct {
-	id    *Identity
+	id    *disk.Identity
 	state StoredState
 }
 
@@ -56,7 +60,7 @@ func (s *StoppedStore) load() error {
 	}
 	s.state = StoredState{
 		Dir: s.id.Dir(), NodeID: s.id.NodeID(), UUID: s.id.UUID(), ClusterID: state.Topology.ClusterID,
-		State: state, Servers: fromRaftServers(state.Configuration.Servers),
+		State: state, Servers: transport.FromRaftServers(state.Configuration.Servers),
 	}
 	return nil
 }

@@ -1,4 +1,4 @@
-package raftstore
+package recovery
 
 import (
 	"cmp"
@@ -24,8 +24,8 @@ type Survivor struct {
 	Address string
 }
 
-// RecoveryPlan is a plan for recovering a DataDir after the permanent loss of the quorum.
-type RecoveryPlan struct {
+// Plan describes how to recover a DataDir after the permanent loss of the quorum.
+type Plan struct {
 	// Voters is the new Raft configuration, sorted by node ID.
 	Voters []Server
 	// Survivors lists the surviving nodes, in the same order as Voters.
@@ -43,31 +43,31 @@ const maxSurvivors = 2
 
 // PlanRecovery plans a recovery with one or two survivors, which must include this node. An empty list means this
 // node alone, at its address in the topology. It writes nothing. An error names the invalid survivor.
-func (s StoredState) PlanRecovery(survivors []Survivor) (RecoveryPlan, error) {
+func (s StoredState) PlanRecovery(survivors []Survivor) (Plan, error) {
 	self := s.Topology.NodeByUUID(s.UUID)
 	if self == nil {
-		return RecoveryPlan{}, fmt.Errorf("raftstore: node %s (%s) is not in the topology that its own DataDir holds: "+
+		return Plan{}, fmt.Errorf("raftstore: node %s (%s) is not in the topology that its own DataDir holds: "+
 			"it was removed, or wiped and replaced: recover a node that was still a member", s.NodeID, s.UUID)
 	}
 	if len(survivors) == 0 {
 		survivors = []Survivor{{self.ID, self.RaftAddr}}
 	}
-	var plan RecoveryPlan
+	var plan Plan
 	byNodeID := func(a, b Survivor) int { return cmp.Compare(a.NodeID, b.NodeID) }
 	for _, survivor := range slices.SortedFunc(slices.Values(survivors), byNodeID) {
 		n := s.Topology.Node(survivor.NodeID)
 		if n == nil {
-			return RecoveryPlan{}, fmt.Errorf("raftstore: keep %s: no such node: the cluster has %s",
+			return Plan{}, fmt.Errorf("raftstore: keep %s: no such node: the cluster has %s",
 				survivor.NodeID, nodeIDs(s.Topology.Nodes))
 		}
 		host, port, err := net.SplitHostPort(survivor.Address)
 		if err != nil || host == "" || port == "" || port == "0" {
-			return RecoveryPlan{}, fmt.Errorf("raftstore: keep %s=%s: give the host:port of its cluster port; "+
+			return Plan{}, fmt.Errorf("raftstore: keep %s=%s: give the host:port of its cluster port; "+
 				"the last known was %s", survivor.NodeID, survivor.Address, n.RaftAddr)
 		}
 		for i, v := range plan.Voters {
 			if v.UUID == n.UUID || v.Address == survivor.Address {
-				return RecoveryPlan{}, fmt.Errorf("raftstore: keep %s=%s and %s=%s: list every node once, "+
+				return Plan{}, fmt.Errorf("raftstore: keep %s=%s and %s=%s: list every node once, "+
 					"each with a different address", plan.Survivors[i].ID, v.Address, survivor.NodeID, survivor.Address)
 			}
 		}
@@ -75,11 +75,11 @@ func (s StoredState) PlanRecovery(survivors []Survivor) (RecoveryPlan, error) {
 		plan.Voters = append(plan.Voters, Server{UUID: n.UUID, Address: survivor.Address})
 	}
 	if !slices.Contains(plan.Survivors, self) {
-		return RecoveryPlan{}, fmt.Errorf("raftstore: keep does not list this node, %s: "+
+		return Plan{}, fmt.Errorf("raftstore: keep does not list this node, %s: "+
 			"the list is the same on every survivor and names all of them", self.ID)
 	}
 	if len(plan.Survivors) > maxSurvivors {
-		return RecoveryPlan{}, fmt.Errorf("raftstore: keep lists %d nodes, and a stale one could win the election: "+
+		return Plan{}, fmt.Errorf("raftstore: keep lists %d nodes, and a stale one could win the election: "+
 			"recover only the node with the newest last entry, and then start the others", len(plan.Survivors))
 	}
 	plan.Lost = slices.DeleteFunc(slices.Clone(s.Topology.Nodes), func(n *topology.Node) bool {
@@ -112,7 +112,7 @@ func nodeIDs(nodes []*topology.Node) string {
 // and is safe to repeat. Recover changes no other files in the DataDir.
 //
 // It blocks while it copies and syncs the files. Once the backup exists, an error includes its path.
-func (s *StoppedStore) Recover(plan RecoveryPlan, now time.Time) (backup string, err error) {
+func (s *StoppedStore) Recover(plan Plan, now time.Time) (backup string, err error) {
 	if len(plan.Voters) == 0 {
 		return "", errors.New("raftstore: the recovery plan has no voters: list at least one survivor")
 	}
@@ -150,8 +150,7 @@ func (s *StoppedStore) writeRecoverySnapshot(voters []Server, index uint64, now 
 	for i, voter := range voters {
 		survivors[i] = voter.UUID
 	}
-	recovered := snapshot{fsm.Recover(s.state.Topology, index, now.UnixMilli(), survivors), new(compactionTrigger)}
-	return disk.ReplaceLog(s.id, meta, recovered)
+	return disk.ReplaceLog(s.id, meta, fsm.Recover(s.state.Topology, index, now.UnixMilli(), survivors))
 }
 
 // verifyRecovery checks that the state read back after a recovery has the intended voters, index and term.
