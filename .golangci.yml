@@ -108,7 +108,7 @@ linters:
       # Timestamps for display, in directory names and in error messages.
       - linters: [forbidigo]
         text: "wall-clock:"
-        path: ^(http/status|internal/auth/certs/issue|raftstore/propose/committer|raftstore/(internal/disk/backup|recovery/recover)|rebalance/loop)\.go
+        path: ^(http/status|internal/auth/certs/issue|raftstore/propose/committer|raftstore/recovery/(backup|recover)|rebalance/loop)\.go
       # The Date field of an HTTP response, which net/http would take from the same clock.
       - linters: [forbidigo]
         text: "wall-clock:"

@@ -117,7 +117,7 @@ func (s *StoppedStore) Recover(plan Plan, now time.Time) (backup string, err err
 		return "", errors.New("raftstore: the recovery plan has no voters: list at least one survivor")
 	}
 	before := s.state
-	backup, err = disk.BackUp(s.id.Dir(), now)
+	backup, err = backUp(s.id.Dir(), now)
 	if err != nil {
 		return "", err
 	}

@@ -14,7 +14,7 @@ import (
 func TestStorageError_FullDiskNeverAdvisesWipe(t *testing.T) {
 	unwrapped := fmt.Errorf("file resize error: %s", syscall.ENOSPC.Error())
 	for _, cause := range []error{syscall.ENOSPC, syscall.EDQUOT, unwrapped} {
-		for _, err := range []error{new(Log).wrapFailure("write", cause), openError(logFile, cause)} {
+		for _, err := range []error{new(Log).wrapFailure("write", cause), openError(LogFile, cause)} {
 			if text := err.Error(); strings.Contains(text, "wipe") || !strings.Contains(text, freeSpaceAdvice) {
 				t.Errorf("got %q, want the advice to free space", text)
 			}

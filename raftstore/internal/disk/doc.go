@@ -19,5 +19,5 @@
 // interrupted truncation. The checks cannot detect an intact, older copy of the same node's files.
 //
 // While Raft runs, [Health] reports failed and stalled writes. Disaster recovery uses [ReadExistingIdentity],
-// [ReadState], [BackUp] and [ReplaceLog] on the DataDir of a stopped node.
+// [ReadState] and [ReplaceLog] on the DataDir of a stopped node.
 package disk

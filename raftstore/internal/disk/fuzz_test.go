@@ -58,7 +58,7 @@ func FuzzIdentity(f *testing.F) {
 	f.Add([]byte(``))
 	f.Add([]byte(`{"format":11}{"format":11}`))
 	dir := fuzz.Dir(f)
-	path := filepath.Join(dir, identityFile)
+	path := filepath.Join(dir, IdentityFile)
 	f.Fuzz(func(t *testing.T, b []byte) {
 		if err := os.WriteFile(path, b, 0o600); err != nil {
 			t.Fatal(err)

@@ -23,11 +23,15 @@ import (
 	"github.com/skshohagmiah/clusterkit/raftstore/fsm"
 )
 
+// These names in a DataDir hold its Raft state.
 const (
-	identityFile   = "identity.json"
+	IdentityFile = "identity.json"
+	LogFile      = "raft.db"
+	SnapshotDir  = "snapshots"
+)
+
+const (
 	identityFormat = 11 // Only unreleased builds wrote formats 1 to 10.
-	logFile        = "raft.db"
-	snapshotDir    = "snapshots"
 	lockFile       = "lock"
 )
 
@@ -131,7 +135,7 @@ func (i *Identity) loadOrCreate(nodeID string) error {
 		if found := i.findRaftFiles(); found != "" {
 			return fmt.Errorf("raftstore: DataDir %s holds %s but no %s: the owner of this Raft state is unknown: "+
 				"restore %s, or wipe the whole DataDir to join as a new node",
-				i.dir, found, identityFile, identityFile)
+				i.dir, found, IdentityFile, IdentityFile)
 		}
 		i.record.Store(&identityRecord{Format: identityFormat, UUID: newUUID(), NodeID: nodeID})
 	case err != nil:
@@ -151,7 +155,7 @@ func (i *Identity) BeginRun() error {
 // load reads and validates the identity file. advice is appended to the error for a corrupt file. An empty
 // nodeID matches any node.
 func (i *Identity) load(nodeID, advice string) error {
-	path := i.path(identityFile)
+	path := i.path(IdentityFile)
 	b, err := os.ReadFile(path) //#nosec G304 -- the operator chooses DataDir
 	if err != nil {
 		return fmt.Errorf("raftstore: read %s: %w: run as the node's OS user", path, err)
@@ -175,8 +179,8 @@ func (i *Identity) load(nodeID, advice string) error {
 	case nodeID != "" && record.NodeID != nodeID:
 		return fmt.Errorf("raftstore: DataDir %s belongs to node %q, not %q: give each node its own DataDir",
 			i.dir, record.NodeID, nodeID)
-	case record.HasLog && !isNonEmptyFile(i.path(logFile)):
-		return lostLogError(i.path(logFile))
+	case record.HasLog && !isNonEmptyFile(i.path(LogFile)):
+		return lostLogError(i.path(LogFile))
 	}
 	i.record.Store(&record)
 	return nil
@@ -231,11 +235,11 @@ func lostLogError(path string) error {
 
 // findRaftFiles returns the name of a Raft file or directory that holds data, or "" if there is none.
 func (i *Identity) findRaftFiles() string {
-	if isNonEmptyFile(i.path(logFile)) {
-		return logFile
+	if isNonEmptyFile(i.path(LogFile)) {
+		return LogFile
 	}
-	if entries, err := os.ReadDir(i.path(snapshotDir)); err == nil && len(entries) > 0 {
-		return snapshotDir
+	if entries, err := os.ReadDir(i.path(SnapshotDir)); err == nil && len(entries) > 0 {
+		return SnapshotDir
 	}
 	return ""
 }
@@ -250,7 +254,7 @@ func (i *Identity) update(modify func(*identityRecord)) error {
 	if next == *i.record.Load() {
 		return nil
 	}
-	path := i.path(identityFile)
+	path := i.path(IdentityFile)
 	b, err := json.MarshalIndent(next, "", "  ")
 	if err == nil {
 		err = replaceUsingSpare(path, append(b, '\n'))

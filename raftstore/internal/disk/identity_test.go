@@ -96,23 +96,23 @@ func TestReadIdentity_RejectsInvalidDataDir(t *testing.T) {
 	t.Run("damaged", func(t *testing.T) {
 		t.Parallel()
 		dir := dirWithIdentity(t)
-		write(t, dir, identityFile, `{"format":11,"uu`)
+		write(t, dir, IdentityFile, `{"format":11,"uu`)
 		_, err := loadAndClose(t, dir, "node-1")
-		wantError(t, err, identityFile, "damaged", "wipe")
+		wantError(t, err, IdentityFile, "damaged", "wipe")
 	})
 	t.Run("newer format", func(t *testing.T) {
 		t.Parallel()
 		dir := dirWithIdentity(t)
-		write(t, dir, identityFile, `{"format":12,"uuid":"u","node_id":"node-1"}`)
+		write(t, dir, IdentityFile, `{"format":12,"uuid":"u","node_id":"node-1"}`)
 		_, err := loadAndClose(t, dir, "node-1")
 		wantError(t, err, "format 12", "supports 11", "newer release")
 	})
 	t.Run("log without identity", func(t *testing.T) {
 		t.Parallel()
 		dir := t.TempDir()
-		write(t, dir, logFile, "something")
+		write(t, dir, LogFile, "something")
 		_, err := loadAndClose(t, dir, "node-1")
-		wantError(t, err, logFile, identityFile, "wipe")
+		wantError(t, err, LogFile, IdentityFile, "wipe")
 	})
 	t.Run("held by another process", func(t *testing.T) {
 		t.Parallel()
@@ -177,7 +177,7 @@ func TestIdentity_BindsToOneCluster(t *testing.T) {
 func TestReadIdentity_ReadsTheGoldenFile(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()
-	copyFile(t, filepath.Join("testdata", "identity-11.json"), filepath.Join(dir, identityFile))
+	copyFile(t, filepath.Join("testdata", "identity-11.json"), filepath.Join(dir, IdentityFile))
 	id, err := loadAndClose(t, dir, "node-7")
 	if err != nil {
 		t.Fatal(err)
@@ -191,7 +191,7 @@ func TestReadIdentity_ReadsTheGoldenFile(t *testing.T) {
 func TestReadIdentity_RefusesDataDirOfUnreleasedBuild(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()
-	copyFile(t, filepath.Join("testdata", "identity-2.json"), filepath.Join(dir, identityFile))
+	copyFile(t, filepath.Join("testdata", "identity-2.json"), filepath.Join(dir, IdentityFile))
 	_, err := loadAndClose(t, dir, "node-7")
 	wantError(t, err, "format 2", "supports 11", "unreleased build")
 	if !errors.Is(err, topology.ErrIncompatibleVersion) {

@@ -15,7 +15,7 @@ import (
 
 // openBolt verifies and opens the log file, or creates it, and binds it to the identity.
 func openBolt(id *Identity) (db *raftboltdb.BoltStore, err error) {
-	path := id.path(logFile)
+	path := id.path(LogFile)
 	if isNonEmptyFile(path) {
 		err = catchPanic(func() error { return verifyLogFile(path) })
 	}
@@ -139,7 +139,7 @@ func bindLogToIdentity(db *raftboltdb.BoltStore, id *Identity, path string) erro
 
 // openBoltReadOnly verifies an existing log file and opens it read-only.
 func openBoltReadOnly(id *Identity) (db *raftboltdb.BoltStore, err error) {
-	path := id.path(logFile)
+	path := id.path(LogFile)
 	var owner []byte
 	err = catchPanic(func() error {
 		if err := verifyLogFile(path); err != nil {

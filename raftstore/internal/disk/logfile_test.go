@@ -14,7 +14,7 @@ import (
 // verifyLogFile accepts an intact file, and rejects a bad meta page checksum and an unknown key.
 func TestVerifyLogFile_DetectsCorruption(t *testing.T) {
 	t.Parallel()
-	path := filepath.Join(t.TempDir(), logFile)
+	path := filepath.Join(t.TempDir(), LogFile)
 	db, err := raftboltdb.New(raftboltdb.Options{Path: path, BoltOptions: boltOptions(false)})
 	if err != nil {
 		t.Fatal(err)

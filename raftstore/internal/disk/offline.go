@@ -18,11 +18,11 @@ import (
 // ReadExistingIdentity locks a DataDir and reads its identity. Unlike ReadIdentity, it creates only the lock file. An
 // empty nodeID matches any node.
 func ReadExistingIdentity(dir, nodeID string) (*Identity, error) {
-	path := filepath.Join(dir, identityFile)
+	path := filepath.Join(dir, IdentityFile)
 	// Check before locking, so that no lock file is left in an unrelated directory.
 	if _, err := os.Stat(path); errors.Is(err, fs.ErrNotExist) {
 		return nil, fmt.Errorf("raftstore: %s is not a DataDir: it has no %s: "+
-			"name the DataDir of a node that has been a member", dir, identityFile)
+			"name the DataDir of a node that has been a member", dir, IdentityFile)
 	} else if err != nil {
 		return nil, fmt.Errorf("raftstore: read %s: %w: run as the node's OS user", path, err)
 	}
@@ -44,8 +44,8 @@ type State struct {
 // be open. It returns an error if the DataDir is corrupt or has no cluster state.
 func ReadState(id *Identity) (_ State, err error) {
 	dir := id.dir
-	path := filepath.Join(dir, logFile)
-	snapshots := filepath.Join(dir, snapshotDir)
+	path := filepath.Join(dir, LogFile)
+	snapshots := filepath.Join(dir, SnapshotDir)
 	if !id.hasLog() {
 		return State{}, noStateError(dir)
 	}
@@ -85,7 +85,7 @@ func ReadState(id *Identity) (_ State, err error) {
 	case identityClusterID != "" && identityClusterID != state.Topology.ClusterID:
 		return State{}, fmt.Errorf("raftstore: %s names cluster %s, but %s belongs to cluster %s: "+
 			"one file was replaced: restore the DataDir from one copy",
-			filepath.Join(dir, identityFile), identityClusterID, path, state.Topology.ClusterID)
+			filepath.Join(dir, IdentityFile), identityClusterID, path, state.Topology.ClusterID)
 	}
 	return state, nil
 }

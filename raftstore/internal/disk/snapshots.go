@@ -48,7 +48,7 @@ const MaxSnapshotBytes = 1 << 30
 func OpenSnapshots(log *Log, logger *slog.Logger, raftLogger hclog.Logger) (*Snapshots, error) {
 	s, err := newSnapshots(log, raftLogger)
 	if err != nil {
-		return nil, fmt.Errorf("raftstore: open %s: %w: DataDir must be writable", log.identity.path(snapshotDir), err)
+		return nil, fmt.Errorf("raftstore: open %s: %w: DataDir must be writable", log.identity.path(SnapshotDir), err)
 	}
 	if err := s.verifyAndPrune(logger); err != nil {
 		return nil, err
@@ -59,14 +59,14 @@ func OpenSnapshots(log *Log, logger *slog.Logger, raftLogger hclog.Logger) (*Sna
 func newSnapshots(log *Log, logger hclog.Logger) (*Snapshots, error) {
 	dir := log.identity.dir
 	// Create the directory with private permissions first, because Raft makes its files world-readable.
-	if err := fsutil.EnsurePrivateDir(filepath.Join(dir, snapshotDir)); err != nil {
+	if err := fsutil.EnsurePrivateDir(filepath.Join(dir, SnapshotDir)); err != nil {
 		return nil, fmt.Errorf("raftstore: %w", err)
 	}
 	files, err := raft.NewFileSnapshotStoreWithLogger(dir, retainedSnapshots, logger)
 	if err != nil {
 		return nil, err
 	}
-	return &Snapshots{FileSnapshotStore: files, dir: filepath.Join(dir, snapshotDir), log: log}, nil
+	return &Snapshots{FileSnapshotStore: files, dir: filepath.Join(dir, SnapshotDir), log: log}, nil
 }
 
 // snapshotHeader returns the header that precedes a snapshot's state. It encodes the fields itself, because

@@ -44,7 +44,7 @@ func TestReadIdentity_ReusesItsFiles(t *testing.T) {
 	}
 	start()
 	start()
-	path := filepath.Join(dir, identityFile)
+	path := filepath.Join(dir, IdentityFile)
 	for range 3 {
 		spare, err := os.Open(path + spareSuffix) // An open file keeps its inode number from being reused.
 		if err != nil {

@@ -176,7 +176,7 @@ func TestPages_MarksEachPageOnce(t *testing.T) {
 // TestVerifyPages_RejectsNestedBucket uses a valid bbolt file that no node writes.
 func TestVerifyPages_RejectsNestedBucket(t *testing.T) {
 	t.Parallel()
-	path := filepath.Join(t.TempDir(), logFile)
+	path := filepath.Join(t.TempDir(), LogFile)
 	db, err := bbolt.Open(path, 0o600, nil)
 	if err != nil {
 		t.Fatal(err)

@@ -1,4 +1,4 @@
-package disk
+package recovery
 
 import (
 	"errors"
@@ -9,12 +9,13 @@ import (
 	"time"
 
 	"github.com/skshohagmiah/clusterkit/internal/util/fsutil"
+	"github.com/skshohagmiah/clusterkit/raftstore/internal/disk"
 )
 
-// BackUp copies the identity, the log and the snapshots into a new subdirectory of the DataDir, and returns
+// backUp copies the identity, the log and the snapshots into a new subdirectory of the DataDir, and returns
 // its path. It writes to a temporary name and then renames, so a backup with the final name is complete and
 // durable.
-func BackUp(dir string, now time.Time) (string, error) {
+func backUp(dir string, now time.Time) (string, error) {
 	name := filepath.Join(dir, "recover-backup-"+now.UTC().Format("20060102T150405.000Z"))
 	if _, err := os.Lstat(name); !errors.Is(err, fs.ErrNotExist) {
 		return "", fmt.Errorf("raftstore: backup %s already exists: wait a second and try again", name)
@@ -27,7 +28,8 @@ func BackUp(dir string, now time.Time) (string, error) {
 	if err != nil {
 		// An incomplete backup is useless and takes disk space.
 		return "", errors.Join(fmt.Errorf("raftstore: back up %s: %w: nothing else was changed; "+
-			"DataDir must be writable and have free space for a copy of %s", dir, err, logFile), os.RemoveAll(tmp))
+			"DataDir must be writable and have free space for a copy of %s", dir, err, disk.LogFile),
+			os.RemoveAll(tmp))
 	}
 	return name, nil
 }
@@ -37,7 +39,7 @@ func copyRaftFiles(dir, to string) error {
 	if err := os.Mkdir(to, 0o700); err != nil {
 		return err
 	}
-	for _, name := range []string{identityFile, logFile} {
+	for _, name := range []string{disk.IdentityFile, disk.LogFile} {
 		b, err := os.ReadFile(filepath.Join(dir, name)) //#nosec G304 -- the operator chooses DataDir
 		if err == nil {
 			err = fsutil.WriteDurably(filepath.Join(to, name), b)
@@ -46,7 +48,7 @@ func copyRaftFiles(dir, to string) error {
 			return err
 		}
 	}
-	if err := copySnapshots(filepath.Join(dir, snapshotDir), filepath.Join(to, snapshotDir)); err != nil {
+	if err := copySnapshots(filepath.Join(dir, disk.SnapshotDir), filepath.Join(to, disk.SnapshotDir)); err != nil {
 		return err
 	}
 	return fsutil.SyncTree(to)
