@@ -12,7 +12,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/skshohagmiah/clusterkit/internal/auth/httpauth"
+	"github.com/skshohagmiah/clusterkit/internal/auth/clientauth"
 	"github.com/skshohagmiah/clusterkit/internal/transport/keyed"
 	"github.com/skshohagmiah/clusterkit/internal/transport/netutil"
 	"github.com/skshohagmiah/clusterkit/internal/transport/streams"
@@ -290,7 +290,7 @@ func (c *Client) openTunnel(ctx context.Context, seed string, routes *Routes, no
 	req, err := http.NewRequestWithContext(ctx, http.MethodGet, endpoint, nil)
 	switch {
 	case err != nil:
-	case c.opts.token != "" && !c.opts.insecureToken && !httpauth.IsConfidential(c.plain.Client, req):
+	case c.opts.token != "" && !c.opts.insecureToken && !clientauth.IsConfidential(c.plain.Client, req):
 		// The client sends its token through any tunnel, so the connection to the seed must protect it.
 		err = deniedError(errPlaintextToken)
 	default:

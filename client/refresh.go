@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"github.com/skshohagmiah/clusterkit/http/api"
+	"github.com/skshohagmiah/clusterkit/internal/auth/clientauth"
 	"github.com/skshohagmiah/clusterkit/internal/auth/httpauth"
 	"github.com/skshohagmiah/clusterkit/internal/transport/streams"
 	"github.com/skshohagmiah/clusterkit/internal/transport/timelimit"
@@ -276,8 +277,8 @@ func (c *Client) send(client apiClient, req *http.Request) (*http.Response, erro
 		return nil, errForeignChallenge
 	}
 	// The URL says nothing about the path of a tunnel. openTunnel has checked that path.
-	resp, err = httpauth.RetryWithToken(client.Client, req, c.opts.token, c.opts.insecureToken || client.isTunnel)
-	if errors.Is(err, httpauth.ErrPlaintext) {
+	resp, err = clientauth.RetryWithToken(client.Client, req, c.opts.token, c.opts.insecureToken || client.isTunnel)
+	if errors.Is(err, clientauth.ErrPlaintext) {
 		return nil, &permanentError{errPlaintextToken}
 	}
 	return resp, err
@@ -285,7 +286,7 @@ func (c *Client) send(client apiClient, req *http.Request) (*http.Response, erro
 
 var (
 	errPlaintextToken = fmt.Errorf("%w: use WithCertificates or WithTLS, or WithInsecureToken on a trusted network",
-		httpauth.ErrPlaintext)
+		clientauth.ErrPlaintext)
 	errForeignChallenge = errors.New("a server that is not a node asks for credentials: " +
 		"check the address, and let proxies pass on the header WWW-Authenticate")
 	errStaleNode = errors.New("the node is stale")

@@ -11,8 +11,7 @@ import (
 	"net/http/httptrace"
 
 	"github.com/skshohagmiah/clusterkit/internal/auth/access"
-	"github.com/skshohagmiah/clusterkit/internal/auth/httpauth"
-	"github.com/skshohagmiah/clusterkit/internal/auth/localauth"
+	"github.com/skshohagmiah/clusterkit/internal/auth/clientauth"
 	"github.com/skshohagmiah/clusterkit/internal/transport/streams"
 )
 
@@ -86,7 +85,7 @@ func (c *Client) upgrade(ctx context.Context, api apiClient, endpoint, protocol,
 	req.Header.Set("Upgrade", protocol)
 	req.Header.Set(streams.ClusterHeader, clusterID)
 	resp, err := c.send(api, req)
-	if errors.Is(err, httpauth.ErrPlaintext) {
+	if errors.Is(err, clientauth.ErrPlaintext) {
 		return nil, deniedError(err)
 	}
 	if err != nil {
@@ -152,7 +151,7 @@ func (c *Client) hasCredentials() bool {
 // retryAsLocalUser repeats a rejected request with proof that this process can read the node's DataDir.
 // It returns nil if that fails.
 func retryAsLocalUser(api apiClient, req *http.Request) *http.Response {
-	transport := localauth.NewTransport(api.Transport.(*http.Transport))
+	transport := clientauth.NewLocalTransport(api.Transport.(*http.Transport))
 	defer transport.CloseIdleConnections()
 	resp, err := transport.RoundTrip(req)
 	if err != nil {

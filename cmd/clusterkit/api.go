@@ -22,8 +22,7 @@ import (
 
 	"github.com/skshohagmiah/clusterkit/http/api"
 	"github.com/skshohagmiah/clusterkit/internal/auth/certs"
-	"github.com/skshohagmiah/clusterkit/internal/auth/httpauth"
-	"github.com/skshohagmiah/clusterkit/internal/auth/localauth"
+	"github.com/skshohagmiah/clusterkit/internal/auth/clientauth"
 	"github.com/skshohagmiah/clusterkit/internal/transport/streams"
 	"github.com/skshohagmiah/clusterkit/internal/util/sanitize"
 	"github.com/skshohagmiah/clusterkit/internal/version"
@@ -221,7 +220,7 @@ func (a apiClient) send(
 		return nil, err
 	}
 	resp, err := a.doAuthenticated(client, req, token)
-	if errors.Is(err, httpauth.ErrPlaintext) {
+	if errors.Is(err, clientauth.ErrPlaintext) {
 		return nil, fmt.Errorf("%s: %w: use HTTPS (--ca), run the command on the node's host without a token, "+
 			"or pass --token-in-clear on a trusted network", u.Host, err)
 	}
@@ -254,7 +253,7 @@ func (a apiClient) send(
 // doAuthenticated sends a request with the user's credentials. A user who has given a token or a certificate has
 // chosen its role, so only a command with neither continues with the rights of the local user.
 func (a apiClient) doAuthenticated(client *http.Client, req *http.Request, token string) (*http.Response, error) {
-	resp, err := httpauth.DoWithToken(client, req, token, a.TokenInClear)
+	resp, err := clientauth.DoWithToken(client, req, token, a.TokenInClear)
 	if err != nil || isFromTable(resp) {
 		return resp, err
 	}
@@ -263,7 +262,7 @@ func (a apiClient) doAuthenticated(client *http.Client, req *http.Request, token
 	case token == "" && a.Cert == "":
 		retried, err = a.retryAsLocalUser(client, req, resp.StatusCode)
 	case token != "" && (a.offersCredentials || mayBeRateLimited(resp)):
-		retried, _ = httpauth.RetryWithToken(client, req, token, a.TokenInClear) // resp explains a failure better.
+		retried, _ = clientauth.RetryWithToken(client, req, token, a.TokenInClear) // resp explains a failure better.
 	}
 	if retried == nil && err == nil {
 		return resp, nil
@@ -297,7 +296,7 @@ func (a apiClient) retryAsLocalUser(client *http.Client, req *http.Request, stat
 		retry.Body, _ = req.GetBody() // cannot fail for an in-memory body
 	}
 	retry.Header.Del("Authorization")
-	transport := localauth.NewTransport(client.Transport.(*http.Transport))
+	transport := clientauth.NewLocalTransport(client.Transport.(*http.Transport))
 	//#nosec G704 -- the operator chooses the node's address
 	resp, err := (&http.Client{Transport: transport, CheckRedirect: client.CheckRedirect}).Do(retry)
 	if err != nil && !authenticated {

@@ -7,7 +7,7 @@ import (
 	"regexp"
 	"strings"
 
-	"github.com/skshohagmiah/clusterkit/internal/auth/httpauth"
+	"github.com/skshohagmiah/clusterkit/internal/auth/clientauth"
 )
 
 // This file decides what the archive of debug may hold. It lists what is allowed, so whatever a node of a later
@@ -128,7 +128,7 @@ func redactError(err error) string {
 		return "timeout"
 	case isUnreachable:
 		return "unreachable"
-	case errors.Is(err, httpauth.ErrPlaintext):
+	case errors.Is(err, clientauth.ErrPlaintext):
 		return "token_needs_https"
 	case errors.Is(err, errOtherNode):
 		return "other_node"

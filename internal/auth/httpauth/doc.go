@@ -1,9 +1,7 @@
-// Package httpauth protects both ends of the HTTP API.
+// Package httpauth protects the server of the HTTP API, and names the headers with which it asks a client for the
+// bearer token. Package clientauth has the client's side.
 //
-// On the client, it sends the cluster's bearer token only to a node that requires it, and by default
-// only over TLS or loopback.
-//
-// On the server, a [Guard] stops a malicious web page from reaching a node through a visitor's browser.
+// A [Guard] stops a malicious web page from reaching a node through a visitor's browser.
 // Suppose that an operator opens evil.example, whose script posts to localhost:8080 (cross-site request
 // forgery). The browser marks the request as coming from another origin, so the Guard rejects it. If
 // the attacker instead points the name evil.example at 127.0.0.1 (DNS rebinding), the origin matches,

@@ -11,7 +11,6 @@ import (
 	"fmt"
 	"io"
 	"net"
-	"net/http"
 	"net/netip"
 	"path/filepath"
 	"slices"
@@ -69,28 +68,7 @@ func Authenticate(ctx context.Context, conn net.Conn) error {
 	return err
 }
 
-// NewTransport returns a copy of t that runs the handshake on every new connection. The copy refuses to
-// connect to other machines. t.DialContext must be set.
-func NewTransport(t *http.Transport) *http.Transport {
-	t = t.Clone()
-	dial := t.DialContext
-	t.DialContext = func(ctx context.Context, network, addr string) (net.Conn, error) {
-		conn, err := dial(ctx, network, addr)
-		if err != nil {
-			return nil, err
-		}
-		if !IsSameHost(conn) {
-			return nil, errors.Join(errRemoteNode, conn.Close())
-		}
-		return conn, Authenticate(ctx, conn)
-	}
-	return t
-}
-
-var (
-	errRemoteNode  = errors.New("the node is on another machine")
-	errUnsupported = errors.New("localauth: the server does not support local authentication")
-)
+var errUnsupported = errors.New("localauth: the server does not support local authentication")
 
 // clientHandshake verifies that the node knows the token, and then sends the client's proof.
 func clientHandshake(ctx context.Context, conn net.Conn) error {
