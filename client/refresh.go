@@ -17,7 +17,6 @@ import (
 	"github.com/skshohagmiah/clusterkit/internal/auth/clientauth"
 	"github.com/skshohagmiah/clusterkit/internal/auth/httpauth"
 	"github.com/skshohagmiah/clusterkit/internal/transport/streams"
-	"github.com/skshohagmiah/clusterkit/internal/transport/timelimit"
 	"github.com/skshohagmiah/clusterkit/internal/transport/tunnel"
 	"github.com/skshohagmiah/clusterkit/internal/util/wakeup"
 	"github.com/skshohagmiah/clusterkit/internal/version"
@@ -296,7 +295,7 @@ var (
 // poll for the next version. The request is conditional, so an unchanged topology has no body.
 // fetch calls onResponse before it downloads the body.
 func (c *Client) fetch(ctx context.Context, from source, wait time.Duration, onResponse func()) error {
-	ctx, download, cancel := timelimit.NewDownload(ctx, fetchTimeout+wait)
+	ctx, download, cancel := newDownload(ctx, fetchTimeout+wait)
 	defer cancel()
 	path := "/cluster"
 	var etag string
@@ -333,7 +332,7 @@ func (c *Client) fetch(ctx context.Context, from source, wait time.Duration, onR
 	default:
 		return fmt.Errorf("GET /cluster returned %d", resp.StatusCode)
 	}
-	body, err := io.ReadAll(io.LimitReader(download.Reader(resp.Body), maxTopologyBytes+1))
+	body, err := io.ReadAll(io.LimitReader(download.reader(resp.Body), maxTopologyBytes+1))
 	if err != nil {
 		return err
 	}

@@ -1,4 +1,4 @@
-package timelimit
+package client
 
 import (
 	"context"
@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/skshohagmiah/clusterkit/internal/testutil/bubble"
+	"github.com/skshohagmiah/clusterkit/internal/transport/timelimit"
 )
 
 // slowReader returns rate bytes per second until no bytes are left or ctx is done.
@@ -36,13 +37,17 @@ func TestDownload_TimesOutBelowMinimumRate(t *testing.T) {
 		name         string
 		rate         int
 		wantComplete bool
-	}{{"fast enough", MinBytesPerSecond, true}, {"too slow", MinBytesPerSecond / 2, false}, {"silent", 0, false}} {
+	}{
+		{"fast enough", timelimit.MinBytesPerSecond, true},
+		{"too slow", timelimit.MinBytesPerSecond / 2, false},
+		{"silent", 0, false},
+	} {
 		t.Run(tc.name, func(t *testing.T) {
 			bubble.Test(t, func(t *testing.T) {
-				ctx, d, cancel := NewDownload(t.Context(), 2*time.Second)
+				ctx, d, cancel := newDownload(t.Context(), 2*time.Second)
 				defer cancel()
-				r := d.Reader(&slowReader{ctx, tc.rate, 100 * MinBytesPerSecond})
-				buf := make([]byte, MinBytesPerSecond)
+				r := d.reader(&slowReader{ctx, tc.rate, 100 * timelimit.MinBytesPerSecond})
+				buf := make([]byte, timelimit.MinBytesPerSecond)
 				var n int
 				var err error
 				for err == nil {
@@ -50,8 +55,8 @@ func TestDownload_TimesOutBelowMinimumRate(t *testing.T) {
 					more, err = r.Read(buf)
 					n += more
 				}
-				if tc.wantComplete && (!errors.Is(err, io.EOF) || n != 100*MinBytesPerSecond) {
-					t.Errorf("got %v after %d bytes, want EOF after %d", err, n, 100*MinBytesPerSecond)
+				if tc.wantComplete && (!errors.Is(err, io.EOF) || n != 100*timelimit.MinBytesPerSecond) {
+					t.Errorf("got %v after %d bytes, want EOF after %d", err, n, 100*timelimit.MinBytesPerSecond)
 				}
 				if !tc.wantComplete && !errors.Is(err, context.DeadlineExceeded) {
 					t.Errorf("got %v after %d bytes, want a timeout", err, n)
