@@ -111,16 +111,3 @@ func IsDiskFull(err error) bool {
 		return errors.Is(err, errno) || strings.Contains(err.Error(), errno.Error())
 	})
 }
-
-// TreeBytes returns the size of the files under dir. It omits those that it cannot examine, such as the files
-// that a running node removes during the walk.
-func TreeBytes(dir string) int64 {
-	var total int64
-	_ = filepath.Walk(dir, func(_ string, info fs.FileInfo, err error) error { // The callback never fails.
-		if err == nil && info.Mode().IsRegular() {
-			total += info.Size()
-		}
-		return nil
-	})
-	return total
-}

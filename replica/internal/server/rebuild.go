@@ -106,7 +106,20 @@ func mayExist(path string) bool {
 // setAsideBytes returns the current size of the damaged stores. An operator may move them away at any time.
 func setAsideBytes(dataDir string) int64 {
 	first, latest := SetAsideDirs(dataDir)
-	return fsutil.TreeBytes(first) + fsutil.TreeBytes(latest)
+	return treeBytes(first) + treeBytes(latest)
+}
+
+// treeBytes returns the size of the files under dir. It omits those that it cannot examine, such as the files
+// that a running node removes during the walk.
+func treeBytes(dir string) int64 {
+	var total int64
+	_ = filepath.Walk(dir, func(_ string, info fs.FileInfo, err error) error { // The callback never fails.
+		if err == nil && info.Mode().IsRegular() {
+			total += info.Size()
+		}
+		return nil
+	})
+	return total
 }
 
 // setAsideNeed states whether a store that the node has set aside may hold the last copy of a key.
