@@ -12,9 +12,10 @@ import (
 // Its methods are safe for concurrent use. They do nothing after Release, because a route may outlive its request, as
 // it does under http.TimeoutHandler.
 type Conn struct {
-	mu             sync.Mutex
-	server         http.ResponseWriter // nil after Release
-	hasFailedReads bool
+	mu              sync.Mutex
+	server          http.ResponseWriter // nil after Release
+	hasFailedReads  bool
+	hasFailedWrites bool
 }
 
 // Attach records the server's writer for r, and for the requests that derive from its context. Call it before those
@@ -42,8 +43,16 @@ func (c *Conn) FailWrites() {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if c.server != nil {
+		c.hasFailedWrites = true
 		_ = http.NewResponseController(c.server).SetWriteDeadline(time.Now().Add(-time.Second))
 	}
+}
+
+// HasFailedWrites reports whether FailWrites has broken the response.
+func (c *Conn) HasFailedWrites() bool {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return c.hasFailedWrites
 }
 
 // Release ends the use of the connection. It reports whether the connection can carry another request, which it

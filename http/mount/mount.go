@@ -213,7 +213,7 @@ func (w *mountedResponse) begin(status int) {
 // finish records that the handler has completed the response. The body is partial until the kernel has all of it.
 func (w *mountedResponse) finish() {
 	w.begin(http.StatusOK)
-	if w.conn != nil && w.conn.isPartial.Load() {
+	if w.conn != nil && w.conn.isPartial.Load() && !w.request.Conn().HasFailedWrites() {
 		// The empty write fails if a route has hijacked and reset the connection. A flush would then panic.
 		if _, err := w.Write(nil); err == nil && w.FlushError() == nil {
 			w.conn.setPartial(false)

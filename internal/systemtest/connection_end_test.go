@@ -236,13 +236,21 @@ func TestHTTP10_RouteResetsBehindMiddlewareThatRecovers(t *testing.T) {
 				}))
 			ck.Mount(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 				defer func() { _ = recover() }()
+				if r.URL.Path == "/without-unwrap" {
+					w = struct {
+						http.ResponseWriter
+						http.Flusher
+					}{w, w.(http.Flusher)}
+				}
 				route.ServeHTTP(w, r)
 			}))
 		}, func(_ int, o *clusterkit.Options) {
 			o.Logger = slog.New(slog.NewTextHandler(&log, &slog.HandlerOptions{Level: slog.LevelDebug}))
 		})
-		if received, err := io.ReadAll(c.sendRaw(mountAddr, nil, "GET /download HTTP/1.0")); err == nil {
-			t.Errorf("%q looks complete", received)
+		for _, path := range []string{"/download", "/without-unwrap"} {
+			if received, err := io.ReadAll(c.sendRaw(mountAddr, nil, "GET "+path+" HTTP/1.0")); err == nil {
+				t.Errorf("%s: %q looks complete", path, received)
+			}
 		}
 		synctest.Wait()
 		for _, line := range log.take() {
