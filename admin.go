@@ -45,6 +45,7 @@ func (a Admin) Uncordon(ctx context.Context, nodeID string) error {
 // Drain moves a node's replicas and primary roles to other nodes. It returns when the node
 // holds nothing. If progress is not nil, Drain calls it on the caller's goroutine after each change.
 //
+// A role usually stays until its replica has been copied, so a copy that hangs keeps it until CopyTimeout.
 // If ctx is done first, the error reports what remains, and the drain continues until Uncordon.
 // The error is ErrConflict if no other node could take the replicas.
 func (a Admin) Drain(ctx context.Context, nodeID string, progress func(DrainProgress)) error {

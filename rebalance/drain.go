@@ -29,7 +29,7 @@ func (s *scheduler) planDrainHandovers(out *Output) (cmds []fsm.Command) {
 		return nil
 	}
 	isBlocked := slices.ContainsFunc(s.diffs, s.needsHealing) || s.awaitsDeclarations(out)
-	failing := s.topo.PrimariesOf(func(r *topology.Replica) bool {
+	failingCopies := s.topo.PrimariesOf(func(r *topology.Replica) bool {
 		return r.State == topology.ReplicaOut || r.CopyFailed()
 	})
 	targets := make(map[int][]int32)
@@ -39,8 +39,8 @@ func (s *scheduler) planDrainHandovers(out *Output) (cmds []fsm.Command) {
 		}
 		for _, id := range d.add {
 			n := s.topo.Node(id)
-			isSound := failing[id] == nil && n.CanBecomePrimary() && s.topo.Shortfall(d.Partition, n) == 0
-			if !isBlocked && isSound && s.hasRoom(n, d.Partition) {
+			canTakeRole := failingCopies[id] == nil && n.CanBecomePrimary() && s.topo.Shortfall(d.Partition, n) == 0
+			if !isBlocked && canTakeRole && s.hasRoom(n, d.Partition) {
 				targets[d.Index] = append(targets[d.Index], s.model.index[id])
 			}
 		}
@@ -81,7 +81,7 @@ func (s *scheduler) spreadDrainingRoles(targets map[int][]int32) []primaries.Par
 	followsLoad := s.topo.PrimariesFollowLoad && s.in.Load != nil
 	for i, nodes := range targets {
 		roles[i].Candidates = append(roles[i].Candidates, nodes...)
-		if followsLoad { // Counts say nothing then, so start from the placement of the replicas.
+		if followsLoad { // Equal counts would not mean equal load, so start from the placement of the replicas.
 			roles[i].Primary = nodes[0]
 		}
 	}

@@ -30,7 +30,8 @@ func (m Memory) unfitTime(n *topology.Node, now time.Duration) time.Duration {
 	return now - since
 }
 
-// replaceUnfitReplicas applies that rule to the node with index k. The model must have all other bars and pins.
+// replaceUnfitReplicas takes the replicas that only a zone needs from the node with index k, if it has been unfit for
+// HealAfter. The model must have all other bars and pins.
 func (m *placementModel) replaceUnfitReplicas(in *Input, k int32) {
 	n, problem, limit := m.nodes[k], &m.problem, in.Settings.HealAfter
 	if n.Zone == "" || !n.Suspension.InForce() || limit <= 0 || in.Memory.unfitTime(n, in.Now) < limit {
@@ -40,7 +41,8 @@ func (m *placementModel) replaceUnfitReplicas(in *Input, k int32) {
 	for _, peer := range m.nodes {
 		j := m.index[peer.ID]
 		if peer.Zone == n.Zone && !problem.Nodes[j].Cordoned && !peer.Suspension.InForce() {
-			peers, problem.Nodes[k].Cordoned = append(peers, j), true
+			peers = append(peers, j)
+			problem.Nodes[k].Cordoned = true
 		}
 	}
 	if problem.Pinned == nil {

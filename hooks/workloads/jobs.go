@@ -128,7 +128,7 @@ func (j *job) callUntilDone(ctx context.Context, token ownership.Token) {
 	}
 }
 
-// isCancellation reports whether err says only that ctx is done. A job may have joined that with a failed save.
+// isCancellation reports whether err says only that ctx is done. With errors.Join, it may also report a failed save.
 func isCancellation(ctx context.Context, err error) bool {
 	if joined, ok := err.(interface{ Unwrap() []error }); ok && len(joined.Unwrap()) > 0 {
 		return !slices.ContainsFunc(joined.Unwrap(), func(part error) bool { return !isCancellation(ctx, part) })

@@ -39,7 +39,8 @@ func (d *draft) setSuspension(n *topology.Node, s topology.Suspension) {
 	n.Suspension = s
 }
 
-// SetExclusion sets Node.ExcludedUntil to the end of Wait, or clears it if Wait is 0. Only the leader proposes it.
+// SetExclusion records that a node in a crash loop gets no new replicas for Wait, or clears Node.ExcludedUntil if Wait
+// is 0. Only the leader proposes it.
 type SetExclusion struct {
 	Node        string
 	Incarnation uint64
