@@ -93,9 +93,9 @@ func (c *ClusterKit) OnSplit(f func(ctx context.Context, s Split) error) {
 // A node calls the function for each of its replicas whose partition has no primary, or has elected
 // one while the node was down. With Options.StoreUsesWrite, it also does so while a partition refuses
 // writes, and for all its replicas during Start and Stop, which wait up to 2 s for that.
-// The function may block on disk reads. Register it before Start. A later
-// registration replaces an earlier one. If the function panics, the node logs that and calls it again.
-// Like OnPartitionChange, it excludes StorageNone.
+// The function may block on disk reads. Register it before Start. A later registration replaces an
+// earlier one. If the function panics, the node logs that and calls it again. Like OnPartitionChange,
+// it excludes StorageNone.
 //
 // Start returns ErrInvalid if the program also has tables or locks, which report their own positions.
 func (c *ClusterKit) OnPosition(f func(partition int) (epoch, sequence uint64)) {
