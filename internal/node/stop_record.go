@@ -17,7 +17,7 @@ const stopRecordFile = "stopped.json"
 // stopRecord lets the next process show that the program's store has kept its data; see fsm.RegisterNode.
 type stopRecord struct {
 	Incarnation uint64 `json:"incarnation"`
-	// Positions has the results of OnPosition by partition. They reveal an older database that an operator has restored.
+	// Positions has the results of OnPosition by partition. They reveal a database from an older backup.
 	Positions map[int]topology.Position `json:"positions,omitempty"`
 }
 
