@@ -323,6 +323,49 @@ func TestRollout_HaltsDuringTheTrialOfAnotherChecksum(t *testing.T) {
 	})
 }
 
+func TestRollout_HaltsAtANodeThatHasMissedTheNewChecksum(t *testing.T) {
+	t.Parallel()
+	for name, rollback := range map[string]binary{"new": withChecksumVersion2(soundBinary), "old": firstBinary} {
+		t.Run("back to the "+name+" checksum", func(t *testing.T) {
+			runRollouts(t, []int{3}, func(t *testing.T, r *rollout) {
+				r.wantDeployed(withChecksumVersion2(soundBinary), 0, 1)
+				r.add(1, "alice", 1)
+				if ready := r.deploy(withChecksumVersion2(forgetfulBinary), 2, 0, 1); ready != 0 {
+					t.Fatalf("%d nodes are ready", ready)
+				}
+				r.awaitReported(topology.ProblemMachineStopped, 2)
+				r.add(1, "alice", 1)
+				r.wantDeployed(rollback, 0, 1, 2)
+				r.awaitAllApplying()
+				r.check()
+			})
+		})
+	}
+}
+
+func TestRollout_ANodeThatJoinsATrialKeepsItsOldState(t *testing.T) {
+	runRollouts(t, []int{2}, func(_ *testing.T, r *rollout) {
+		r.wantDeployed(withChecksumVersion2(soundBinary), 0)
+		r.wantDeployed(withChecksumVersion2(binary{id: 5}), 1)
+		r.awaitReported(topology.ProblemMachineSetAside, 0, 1)
+		r.check()
+	})
+}
+
+// Nothing shows which of two builds with the new checksum is the faulty one, so the fix halts too.
+func TestRollback_GetsThroughAfterTheFixOfANewChecksumHasHalted(t *testing.T) {
+	runRollouts(t, []int{3}, func(t *testing.T, r *rollout) {
+		r.wantDeployed(withChecksumVersion2(doublingBinary), 0, 1)
+		r.addWithNote()
+		if r.deploy(withChecksumVersion2(soundBinary), 2) != 0 {
+			t.Fatal("the node is ready")
+		}
+		r.wantDeployed(firstBinary, 2, 0, 1)
+		r.awaitAllApplying()
+		r.check()
+	})
+}
+
 func TestRollback_OfAFaultyBuildWithAnotherChecksumGetsThrough(t *testing.T) {
 	runRollouts(t, []int{3}, func(_ *testing.T, r *rollout) {
 		r.wantDeployed(withChecksumVersion2(doublingBinary), r.Running()...)

@@ -66,7 +66,7 @@ func (a *applier) openUnderThisBuild() error {
 		return a.openInstance()
 	}
 	if peers := a.comparer.surveyPeers(); peers.Reference != "" {
-		return a.openInstance()
+		return a.openForComparison(peers)
 	} else if peers.HasBuildDiffered || a.dir.Manifest().Checks.IsRefused {
 		return a.refuseBuild()
 	}
@@ -88,7 +88,7 @@ func (a *applier) openUnderThisBuild() error {
 	for started := time.Now(); err == nil; err = a.wait(time.After(monitorInterval)) {
 		switch peers := a.comparer.surveyPeers(); {
 		case peers.Reference != "":
-			return a.openInstance()
+			return a.openForComparison(peers)
 		case peers.HasBuildFailed:
 			return a.refuseBuild()
 		case peers.HasBetterState:
@@ -187,14 +187,31 @@ func (a *applier) setCopyAside() error {
 	return a.dir.SetCopyAside(copied, a.dir.Manifest(), reasonUncompared)
 }
 
-// openUncompared opens a state that nothing can vouch for, and keeps what the old build has left.
-func (a *applier) openUncompared(trial verdict.Standing) error {
+// openForTrial is openInstance for a build that cannot be compared with the old one, whose files it leaves intact.
+func (a *applier) openForTrial() error {
 	if a.machine.Syncs { // It changes its only directory, perhaps as soon as it opens.
 		if err := a.setCopyAside(); err != nil {
 			return err
 		}
 	}
-	if err := a.openInstance(); err != nil {
+	return a.openInstance()
+}
+
+// openForComparison opens a state that has a reference. An agreement with a baseline says nothing about the build
+// before the trial, so a replica that joins the trial keeps its old state too.
+func (a *applier) openForComparison(peers verdict.Survey) error {
+	if !peers.JoinsTrial {
+		return a.openInstance()
+	}
+	if err := a.openForTrial(); err != nil {
+		return err
+	}
+	return a.setAside(reasonUncompared)
+}
+
+// openUncompared opens a state that nothing can vouch for, and keeps what the old build has left.
+func (a *applier) openUncompared(trial verdict.Standing) error {
+	if err := a.openForTrial(); err != nil {
 		return err
 	}
 	return a.proceedUncompared(trial)

@@ -6,6 +6,8 @@ import "cmp"
 type Survey struct {
 	// Reference is a node to compare with, or "".
 	Reference string
+	// JoinsTrial means that the reference is a baseline whose ChecksumVersion the pending replica is only now getting.
+	JoinsTrial bool
 	// HasBuildFailed means that the same build is contradicted on another node. HasBuildDiffered means that a
 	// comparison has shown that, and not that node's own saved checksum, which its files may have caused.
 	HasBuildFailed, HasBuildDiffered bool
@@ -38,7 +40,7 @@ func (s *Survey) Add(own, peer Answer) {
 		}
 	case peer.HasStopped:
 	case peer.canVouchFor(own):
-		s.Reference = peer.Node
+		s.Reference, s.JoinsTrial = peer.Node, peer.Standing == Baseline && own.changesChecksumVersion()
 	case peer.Standing == Pending && peer.HasSavedChecksum:
 		s.AwaitsTest = true
 	}

@@ -47,8 +47,9 @@ func (a Answer) canVouchFor(other Answer) bool {
 	// Replicas that have got a faulty build together agree too. An uncompared state therefore counts only for a
 	// replica that has nothing better of its own.
 	lacksOwn := other.Standing == Contradicted || other.MayBeSpoiled() || other.HasCopied
-	// A replica that is only now getting the version of a baseline needs its own trial, which keeps its old state.
-	isLaterBuild := a.Standing == Baseline && other.Standing != Trusted && !other.changesChecksumVersion()
+	// The build of a baseline starts a trial on each node that it reaches. Any other build has to agree with it.
+	startsSameTrial := a.Build == other.Build && other.changesChecksumVersion()
+	isLaterBuild := a.Standing == Baseline && other.Standing != Trusted && !startsSameTrial
 	return a.Node != other.Node && a.ChecksumVersion == other.ChecksumVersion && a.ChecksumDiffers == "" &&
 		(a.Standing == Trusted || isLaterBuild || (a.Standing.IsOnTrial() && lacksOwn))
 }

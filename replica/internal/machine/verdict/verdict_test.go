@@ -89,6 +89,8 @@ func TestDecide(t *testing.T) {
 		{"new v2 baseline 7, new third v2 served2 pending 7", "-, baseline"},
 		{"new v2 baseline 7, new third v2 baseline 9, new third v2 baseline 9", "baseline, contradicted, contradicted"},
 		{"new v2 baseline 7, new v2 served1 pending 7", "-, -"},
+		{"new v2 baseline 7, third v2 served1 pending 7", "-, baseline"},
+		{"new v2 baseline 7, third v2 served1 pending 9", "-, contradicted"},
 		{"new v2 baseline 7, new v2 7", "ok, ok"},
 		{"new v2 baseline 9, new third v2 7", "contradicted, ok"},
 		{"new v2 baseline 9, new third served2 pending 7", "-, -"},
