@@ -2,11 +2,9 @@ package report
 
 import (
 	"context"
-	"fmt"
 	"maps"
 	"slices"
 	"sync/atomic"
-	"time"
 
 	"github.com/skshohagmiah/clusterkit/internal/node/membership"
 	"github.com/skshohagmiah/clusterkit/internal/tablehost"
@@ -16,8 +14,6 @@ import (
 	"github.com/skshohagmiah/clusterkit/raftstore/fsm"
 	"github.com/skshohagmiah/clusterkit/raftstore/propose"
 )
-
-const ownStoreTimeout = 2 * time.Second
 
 // Positions provides the positions of the tables or of the application's data. A program cannot have both, because
 // each could be newest on another replica. It is safe for concurrent use.
@@ -38,29 +34,6 @@ func (s *Positions) IsRequested(t *topology.Topology, nodeID string) bool {
 	return s.IsSet() && slices.ContainsFunc(t.Partitions, func(p *topology.Partition) bool {
 		return p.NeedsPosition(nodeID)
 	})
-}
-
-// OfOwnStore returns the results of OnPosition for the given partitions, or nil if the program has no such hook.
-// It gives up after ownStoreTimeout, because a start or a stop waits for it.
-func (s *Positions) OfOwnStore(partitions []int) (map[int]topology.Position, error) {
-	callback := s.Callback.Load()
-	if callback == nil {
-		return nil, nil
-	}
-	positions, done := make(map[int]topology.Position), make(chan error, 1)
-	go guard.Report(func() error {
-		for _, i := range partitions {
-			epoch, sequence := (*callback)(i)
-			positions[i] = topology.Position{Known: true, Epoch: epoch, Sequence: sequence}
-		}
-		return nil
-	}, func(err error) { done <- err })
-	select {
-	case err := <-done:
-		return positions, err
-	case <-time.After(ownStoreTimeout):
-		return nil, fmt.Errorf("OnPosition has not returned within %v", ownStoreTimeout)
-	}
 }
 
 // collect returns the positions that t requests from the node, by partition index. It requires IsSet. It omits the

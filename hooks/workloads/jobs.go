@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"log/slog"
 	"maps"
+	"reflect"
 	"slices"
 	"sync"
 	"sync/atomic"
@@ -128,9 +129,12 @@ func (j *job) callUntilDone(ctx context.Context, token ownership.Token) {
 	}
 }
 
+var joinType = reflect.TypeOf(errors.Join(context.Canceled, context.Canceled))
+
 // isCancellation reports whether err says only that ctx is done. With errors.Join, it may also report a failed save.
 func isCancellation(ctx context.Context, err error) bool {
-	if joined, ok := err.(interface{ Unwrap() []error }); ok && len(joined.Unwrap()) > 0 {
+	// The parts of other errors, such as those of fmt.Errorf, describe one event.
+	if joined, ok := err.(interface{ Unwrap() []error }); ok && reflect.TypeOf(err) == joinType {
 		return !slices.ContainsFunc(joined.Unwrap(), func(part error) bool { return !isCancellation(ctx, part) })
 	}
 	return ctx.Err() != nil && (errors.Is(err, ctx.Err()) || errors.Is(err, context.Cause(ctx)))

@@ -385,6 +385,9 @@ func TestShutdown_RemainingJobsSaveDuringWithdrawAndReportTheirErrors(t *testing
 		"cancellation": {result: context.Context.Err},
 		"cause":        {result: context.Cause},
 		"failure":      {result: func(context.Context) error { return errDatabase }, want: errDatabase},
+		"explained cancellation": {
+			result: func(ctx context.Context) error { return fmt.Errorf("%w: %w", errDatabase, ctx.Err()) },
+		},
 		"cancellation and failure": {
 			result: func(ctx context.Context) error { return errors.Join(ctx.Err(), errDatabase) }, want: errDatabase,
 		},
