@@ -117,8 +117,10 @@ type Options struct {
 	//
 	// After a crash the replica copies, unless OnPosition shows that it equals the primary. It also copies after a
 	// restart with StorageVolatile, after ReportDataLoss, if OnTransition has written during the promotion, and in a
-	// program with tables or locks. Without OnPosition, the node trusts a store that it has stopped gracefully: flush
-	// that store on exit, and call ReportDataLoss if you restore an older one.
+	// program with tables or locks. Call ReportDataLoss whenever the store loses writes while its node runs. Without
+	// OnPosition, also flush the store on exit, and report it if you restore an older one.
+	//
+	// After a stop of all nodes, they may be ready while third replicas still copy. Let those end before a rollout.
 	StoreUsesWrite bool
 	// MinCopyTime protects an OnPartitionChange hook that starts its copy in a goroutine, and so cannot report its
 	// end. The copy counts as running for at least this long after the call. Until then the replica is not in sync,

@@ -2,17 +2,24 @@ package node
 
 import (
 	"encoding/json"
+	"fmt"
 	"maps"
 	"os"
 	"path/filepath"
 	"slices"
+	"time"
 
 	"github.com/skshohagmiah/clusterkit/internal/topology"
 	"github.com/skshohagmiah/clusterkit/internal/util/fsutil"
+	"github.com/skshohagmiah/clusterkit/internal/util/guard"
 )
 
-// stopRecordFile has the stopRecord of the last graceful stop, if the program sets Options.StoreUsesWrite.
-const stopRecordFile = "stopped.json"
+const (
+	// stopRecordFile has the stopRecord of the last graceful stop, if the program sets Options.StoreUsesWrite.
+	stopRecordFile = "stopped.json"
+	// positionsTimeout is how long a start or a stop waits for OnPosition.
+	positionsTimeout = 2 * time.Second
+)
 
 // stopRecord lets the next process show that the program's store has kept its data; see fsm.RegisterNode.
 type stopRecord struct {
@@ -34,7 +41,11 @@ func (n *Node) recordStop(m *member) {
 			partitions = append(partitions, p.Index)
 		}
 	}
-	positions, err := n.positions.OfOwnStore(partitions)
+	positions, err := n.readPositions(partitions)
+	hasData := func(i int) bool { return positions[i] != topology.Position{Known: true} }
+	if err == nil && !slices.ContainsFunc(partitions, hasData) {
+		return // A closed store reports zeros too, and any older database would pass them.
+	}
 	if err == nil {
 		content, _ := json.Marshal(stopRecord{m.record.Incarnation, positions}) // It has only numbers.
 		err = fsutil.WriteDurably(filepath.Join(n.config.DataDir, stopRecordFile), content)
@@ -52,11 +63,34 @@ func (n *Node) stoppedIncarnation() uint64 {
 	if err != nil || json.Unmarshal(content, &record) != nil {
 		return 0
 	}
-	current, _ := n.positions.OfOwnStore(slices.Sorted(maps.Keys(record.Positions))) // An unknown position is older.
+	current, _ := n.readPositions(slices.Sorted(maps.Keys(record.Positions))) // An unknown position is older.
 	for partition, position := range record.Positions {
 		if current[partition].Compare(position) < 0 {
 			return 0
 		}
 	}
 	return record.Incarnation
+}
+
+// readPositions returns the results of OnPosition for the given partitions, or none if the program has no such hook.
+func (n *Node) readPositions(partitions []int) (map[int]topology.Position, error) {
+	positions, done := make(map[int]topology.Position), make(chan error, 1)
+	callback := n.positions.Callback.Load()
+	if callback == nil {
+		return positions, nil
+	}
+	goDetached(func() {
+		done <- guard.Run(func() {
+			for _, i := range partitions {
+				epoch, sequence := (*callback)(i)
+				positions[i] = topology.Position{Known: true, Epoch: epoch, Sequence: sequence}
+			}
+		})
+	})
+	select {
+	case err := <-done:
+		return positions, err
+	case <-time.After(positionsTimeout):
+		return nil, fmt.Errorf("OnPosition has not returned within %v", positionsTimeout)
+	}
 }

@@ -75,6 +75,13 @@ func TestStoreUsesWrite_SavesTheCopyThatWritesWaitFor(t *testing.T) {
 		}
 		return 110
 	}
+	// The first process reads its positions only at its stop, when the store is closed.
+	closed := func(node int, hasRestarted bool) uint64 {
+		if hasRestarted {
+			return uint64(10 + node)
+		}
+		return 0
+	}
 	hangs := func(_ int, hasRestarted bool) uint64 {
 		if hasRestarted {
 			time.Sleep(40 * time.Second)
@@ -92,6 +99,7 @@ func TestStoreUsesWrite_SavesTheCopyThatWritesWaitFor(t *testing.T) {
 		"all stop, undeclared":                {event: stopAll, option: undeclared, needsCopy: true},
 		"all stop after a failed write":       {event: stopAll, position: unequal},
 		"all stop, and get older databases":   {event: stopAll, position: older, needsCopy: true},
+		"all stop without positions":          {event: stopAll, position: closed, needsCopy: true},
 		"power failure":                       {event: losePower, needsCopy: true},
 		"power failure, equal positions":      {event: losePower, position: equal},
 		"second cut":                          {event: cut},
@@ -112,7 +120,7 @@ func TestStoreUsesWrite_SavesTheCopyThatWritesWaitFor(t *testing.T) {
 				declare := func(ck *clusterkit.ClusterKit) {
 					node := indexOfNode(ck.GetMyNodeID())
 					if hasRestarted := starts[node].Add(1) > 1; tc.position != nil {
-						ck.OnPosition(func(int) (uint64, uint64) { return 1, tc.position(node, hasRestarted) })
+						ck.OnPosition(func(int) (uint64, uint64) { return 0, tc.position(node, hasRestarted) })
 					}
 				}
 				options := []clustertest.Option{usesWrite}
