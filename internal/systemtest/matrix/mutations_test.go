@@ -181,10 +181,13 @@ var mutations = []mutation{
 	},
 	{
 		defect: "a primary marks its last successor out of sync",
-		edits: []edit{{
-			"internal/topology/settings.go", "countFunc(p.Replicas, remains) < t.MinInSyncReplicas(p)",
-			"countFunc(p.Replicas, remains) < 1",
-		}},
+		edits: []edit{
+			{
+				"internal/topology/settings.go", "countFunc(p.Replicas, remains) < t.MinInSyncReplicas(p)",
+				"countFunc(p.Replicas, remains) < 1",
+			},
+			{"hooks/ownership/replicate.go", "canSucceed := r.hasMinimum() ||", "canSucceed := true ||"},
+		},
 		cell: "durable-hooks/stores-pause-in-turn/3-nodes", symptom: "no partition is offline",
 	},
 	{
