@@ -51,6 +51,13 @@ func (s *Splitter) CountDataHook() {
 	s.dataHooks++
 }
 
+// DataHooks returns the number of calls of CountDataHook.
+func (s *Splitter) DataHooks() int {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.dataHooks
+}
+
 // prepareForSplit reports whether the application can split all of its data. Before it returns true,
 // it stores the current partition count, so that the node can finish the split after a crash.
 func (p *Publisher) prepareForSplit() bool {

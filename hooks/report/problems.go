@@ -3,6 +3,7 @@ package report
 import (
 	"context"
 	"slices"
+	"sync/atomic"
 	"time"
 
 	"github.com/skshohagmiah/clusterkit/hooks"
@@ -74,6 +75,8 @@ type Problems struct {
 	Connections *mesh.Connections
 	Tables      func() tablehost.Service // returns nil without tables
 	Peers       func() *mesh.Directory   // returns nil until the node has found its cluster
+
+	Store atomic.Pointer[tablehost.OwnStore] // nil without package store
 }
 
 // Current returns what keeps failing on this node, as far as it fits into Node.Problems.
@@ -83,6 +86,9 @@ func (p *Problems) Current(t *topology.Topology) (problems []topology.ServicePro
 			problem.Error = failures.PrintableError(problem.Error)
 			problems = append(problems, problem)
 		}
+	}
+	if store := p.Store.Load(); store != nil {
+		problems = append(problems, (*store).Problems()...)
 	}
 	problems = slices.Concat(problems, p.Hooks.Problems(), p.Ownership.Problems(), p.Workloads.JobProblems())
 	self, disconnected := p.NodeID, p.Connections.Disconnected()

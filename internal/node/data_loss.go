@@ -46,6 +46,24 @@ func (n *Node) ReportDataLoss(ctx context.Context) error {
 	return nil
 }
 
+// openOwnStore starts package store, if the program uses it. A loss that it finds is part of the first registration.
+func (n *Node) openOwnStore() error {
+	store := n.problems.Store.Load()
+	if store == nil {
+		return nil
+	}
+	isVolatile := n.config.Storage == topology.StorageVolatile
+	isChecked, err := (*store).Open(n.identity.Incarnation(), isVolatile, func() error {
+		_, err := n.beginStoreGeneration()
+		return err
+	})
+	if err == nil {
+		n.storeUsesWrite = n.storeUsesWrite || (isChecked && n.Splitter.DataHooks() == 1)
+		n.startTask("store", (*store).Run)
+	}
+	return err
+}
+
 // beginStoreGeneration records a loss in DataDir, and returns the generation to wait for. That is 0 before Start.
 func (n *Node) beginStoreGeneration() (uint64, error) {
 	n.dataDirMu.Lock()

@@ -77,6 +77,8 @@ type Node struct {
 	positions report.Positions
 	problems  *report.Problems
 
+	storeUsesWrite bool // Options.StoreUsesWrite, unless package store has set it during Start
+
 	lifecycle lifecycle.Tracker
 	stop      stopSignals
 	joiner    atomic.Pointer[join.Joiner] // nil until Start
@@ -102,6 +104,7 @@ func New(c *config.Config) *Node {
 		failovers: failover.NewRecorder(),
 		done:      make(chan struct{}),
 	}
+	n.storeUsesWrite = c.StoreUsesWrite
 	n.logger, n.logFilter = logfilter.New(guard.Logger(c.Logger))
 	n.ports = listen.New(c, n.logger)
 	n.ctx, n.cancel = context.WithCancelCause(context.Background())

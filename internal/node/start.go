@@ -71,6 +71,9 @@ func (n *Node) start() error {
 	if err := n.openDataDir(); err != nil {
 		return err
 	}
+	if err := n.openOwnStore(); err != nil {
+		return err
+	}
 	if store := n.ports.Certs(); store != nil {
 		n.startTask("certificates", store.Run)
 	}

@@ -76,7 +76,13 @@ func (n *Node) Consensus() fsm.RaftStatus {
 }
 
 // Hooks returns the counters of the hook dispatcher.
-func (n *Node) Hooks() fsm.HookStats { return n.hooks.Stats() }
+func (n *Node) Hooks() fsm.HookStats {
+	stats := n.hooks.Stats()
+	if store := n.problems.Store.Load(); store != nil {
+		stats.Store = (*store).Counts()
+	}
+	return stats
+}
 
 // Lease returns for how many more seconds the node may act as a primary, and how long leases last.
 func (n *Node) Lease() ckhttp.Lease {

@@ -32,7 +32,7 @@ type stopRecord struct {
 func (n *Node) recordStop(m *member) {
 	t := m.topology()
 	self := t.Node(m.record.ID)
-	if !n.config.StoreUsesWrite || self == nil || self.Impairment == topology.ImpairmentStoreDown {
+	if !n.storeUsesWrite || self == nil || self.Impairment == topology.ImpairmentStoreDown {
 		return
 	}
 	var partitions []int

@@ -9,6 +9,7 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 
+	"github.com/skshohagmiah/clusterkit/hooks/ownership"
 	ckhttp "github.com/skshohagmiah/clusterkit/http"
 	"github.com/skshohagmiah/clusterkit/internal/tablehost"
 	"github.com/skshohagmiah/clusterkit/internal/topology"
@@ -121,6 +122,17 @@ func (h tableHost) AttachCache(
 	name string, open func() error, run func(context.Context) error, handOver func(context.Context),
 ) error {
 	return h.Stores.register(localStore{name: "cache " + name, open: open, run: run, handOver: handOver})
+}
+
+// AttachStore implements tablehost.Node.
+func (h tableHost) AttachStore(s tablehost.OwnStore) (*ownership.Manager, error) {
+	if err := h.lifecycle.CheckNotStarted(); err != nil {
+		return nil, err
+	}
+	if !h.problems.Store.CompareAndSwap(nil, &s) {
+		return nil, topology.ErrConflict
+	}
+	return &h.Ownership, nil
 }
 
 // Service implements tablehost.Node.

@@ -237,7 +237,7 @@ func (n *Node) newRecord(clusterPort net.Addr) topology.Node {
 		Tables:       fsm.DeclaredNames(n.Stores.declarations),
 		Storage:      n.config.Storage,
 
-		StoreUsesWrite:    n.config.StoreUsesWrite,
+		StoreUsesWrite:    n.storeUsesWrite,
 		RoleChangeTimeout: n.config.RoleChangeTimeout,
 		Release:           version.Release,
 		MinClusterVersion: version.Cluster().Min,

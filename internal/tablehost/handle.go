@@ -7,6 +7,7 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 
+	"github.com/skshohagmiah/clusterkit/hooks/ownership"
 	ckhttp "github.com/skshohagmiah/clusterkit/http"
 	"github.com/skshohagmiah/clusterkit/internal/topology"
 )
@@ -24,6 +25,8 @@ type Node interface {
 	//
 	// A node that stops or leaves calls handOver when its partitions have moved, and remains active until it returns.
 	AttachCache(name string, open func() error, run func(context.Context) error, handOver func(context.Context)) error
+	// AttachStore makes s the node's own store, and returns the data path. Its errors are those of AttachCache.
+	AttachStore(s OwnStore) (*ownership.Manager, error)
 	// Service returns the attached Service, or nil.
 	Service() Service
 	// API returns the handler of the node's HTTP API, to which tables add their endpoints.
@@ -43,6 +46,18 @@ type Node interface {
 	AdvancePlanner(d time.Duration)
 	// GateMoves calls rebalance.Loop.GateMoves on a running node. Package clustertest uses it while a cluster forms.
 	GateMoves(isOpen func(*topology.Topology) bool)
+}
+
+// OwnStore is what a node needs from package store, besides its hooks.
+type OwnStore interface {
+	// Open is called once, before the node joins. start counts the starts of DataDir. recordLoss is ReportDataLoss
+	// without the wait for the commit. The result isChecked says that the store notices if its data is replaced.
+	Open(start uint64, isVolatile bool, recordLoss func() error) (isChecked bool, err error)
+	// Run follows a successful Open. It returns once ctx has ended, with the cause ErrStopped after a graceful stop.
+	Run(ctx context.Context) error
+	// Problems returns the methods of the store that fail or hang, and Counts its counters. Neither blocks.
+	Problems() []topology.ServiceProblem
+	Counts() map[string]uint64
 }
 
 // TestControls is the part of a Service that package clustertest uses. The interface lets that package control

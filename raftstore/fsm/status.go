@@ -42,6 +42,8 @@ type HookStats struct {
 	// Unfinished lists the first few partitions whose hooks have failed or are running: the failed ones first, and
 	// otherwise the oldest.
 	Unfinished []UnfinishedHook `json:"unfinished,omitempty"`
+	// Store has the counters of package store, or is nil.
+	Store map[string]uint64 `json:"store,omitempty"`
 }
 
 // UnfinishedHook describes the calls for one partition. It has no error text, because anyone may read it.
