@@ -34,7 +34,7 @@ var layers = []layer{
 	{name: "programs and optional features", avoids: "internal/node", rows: []string{
 		"cmd/clusterkit  adapters/...",
 		"replica/lock  replica/statemachine",
-		"replica  cache", // A program with only caches does not link pebble.
+		"replica  cache  store", // A program with only caches does not link pebble.
 	}},
 	{name: "node", rows: []string{
 		".",
@@ -122,7 +122,7 @@ var layers = []layer{
 
 const (
 	components = "gossip  raftstore  rebalance  hooks  http  raftstore/lease  internal/transport/peer"
-	publicAPI  = ".  cache  client  clustertest  http/api  ring  topology  " +
+	publicAPI  = ".  cache  client  clustertest  http/api  ring  store  topology  " +
 		"replica  replica/lock  replica/statemachine/...  replica/tableapi"
 
 	// impure has the imports that bring I/O, randomness, logging or concurrency.

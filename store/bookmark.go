@@ -1,0 +1,241 @@
+package store
+
+import (
+	"context"
+	"crypto/rand"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io/fs"
+	"log/slog"
+	"os"
+	"strconv"
+	"strings"
+	"sync/atomic"
+
+	"github.com/skshohagmiah/clusterkit"
+	"github.com/skshohagmiah/clusterkit/internal/util/fsutil"
+	"github.com/skshohagmiah/clusterkit/internal/util/guard"
+)
+
+const (
+	// recordFile has the record, in DataDir.
+	recordFile   = "store.json"
+	recordFormat = 1
+)
+
+var errDataReplaced = errors.New("the backend has lost its data, or has older data than before")
+
+// bookmark is what a Bookmarker keeps, as "ID.Count". Its Count only rises, first in the database and then in DataDir.
+//
+// Suppose that someone dumps the database at count 40. Changes follow, and the node stops cleanly at count 57.
+//
+//	at the next start, the database has  the node
+//	57                                   trusts the positions in DataDir, and advances to 58 before any change
+//	58, after a crash of that run        trusts the data, but has no positions
+//	40, another ID, or no bookmark       reports a loss of data, and chooses a new ID
+type bookmark struct {
+	ID    string
+	Count uint64
+}
+
+func (b bookmark) String() string { return b.ID + "." + strconv.FormatUint(b.Count, 10) }
+
+// parseBookmark returns the zero value for a text that is no bookmark.
+func parseBookmark(text string) bookmark {
+	id, digits, _ := strings.Cut(text, ".")
+	count, err := strconv.ParseUint(digits, 10, 64)
+	if err != nil {
+		return bookmark{}
+	}
+	return bookmark{ID: id, Count: count}
+}
+
+// continues reports whether a database with the bookmark b has everything that it had at an earlier one.
+func (b bookmark) continues(earlier bookmark) bool {
+	return b.ID == earlier.ID && b.Count >= earlier.Count
+}
+
+// record is what DataDir knows about the database.
+type record struct {
+	Format   int
+	Bookmark bookmark
+	// Start counts the starts of DataDir. If the next one is not ours, another build or ReportDataLoss has intervened.
+	Start uint64
+	// Replicas is set by a clean stop, and has the progress by partition: the complete and the newest position.
+	Replicas map[int][2]position `json:",omitempty"`
+}
+
+// bookmarkKeeper checks and advances the bookmark of a backend. It is safe for concurrent use.
+type bookmarkKeeper struct {
+	backend    Bookmarker
+	path       string // of the record, or "" for a volatile store, which no later process trusts
+	start      uint64
+	recordLoss func() error
+	logger     *slog.Logger
+
+	// expected is nil from a loss of data until the database has a new bookmark.
+	expected atomic.Pointer[bookmark]
+	// writing has an element while a goroutine changes expected. Unlike a mutex, it lets a waiter give up.
+	writing chan struct{}
+}
+
+// open compares the database with DataDir, and returns the progress that the last process has left, if that is valid.
+// It then advances the bookmark, so the result counts only once.
+func (k *bookmarkKeeper) open(ctx context.Context) (replicas map[int][2]position, err error) {
+	last, err := k.readRecord()
+	if err != nil {
+		return nil, err
+	}
+	text, err := k.read(ctx)
+	if err != nil {
+		return nil, err
+	}
+	switch found := parseBookmark(text); {
+	case last == nil: // The node is new, or its build had no bookmarks. Nothing says that the data is old.
+		return nil, k.adopt(ctx, text)
+	case !found.continues(last.Bookmark):
+		if err := k.reportLoss(); err != nil {
+			return nil, err
+		}
+		return nil, k.adopt(ctx, text)
+	case found == last.Bookmark && last.Start+1 == k.start:
+		replicas = last.Replicas
+	}
+	k.expected.Store(&last.Bookmark)
+	return replicas, k.advance(ctx)
+}
+
+// verify returns nil if the database has not been emptied or replaced. Otherwise it reports that as a loss of data, and
+// returns errDataReplaced. A nil keeper verifies nothing.
+func (k *bookmarkKeeper) verify(ctx context.Context) error {
+	if k == nil {
+		return nil
+	}
+	expected := k.expected.Load() // The bookmark may advance during the read, but not before this.
+	text, err := k.read(ctx)
+	if err != nil || (expected != nil && parseBookmark(text).continues(*expected)) {
+		return err
+	}
+	return k.whileWriting(ctx, func() error {
+		_, err := k.check(ctx)
+		return err
+	})
+}
+
+// advance increments the bookmark, which turns all earlier dumps into older data.
+func (k *bookmarkKeeper) advance(ctx context.Context) error {
+	return k.whileWriting(ctx, func() error { return k.increment(ctx, nil) })
+}
+
+// close advances the bookmark for the last time, and leaves the progress of the replicas to the next process.
+func (k *bookmarkKeeper) close(ctx context.Context, replicas map[int][2]position) error {
+	if err := k.beginWriting(ctx); err != nil { // It never ends, so nothing overwrites the record.
+		return err
+	}
+	return k.increment(ctx, replicas)
+}
+
+func (k *bookmarkKeeper) beginWriting(ctx context.Context) error {
+	select {
+	case k.writing <- struct{}{}:
+		return nil
+	case <-ctx.Done():
+		return ctx.Err()
+	}
+}
+
+func (k *bookmarkKeeper) whileWriting(ctx context.Context, f func() error) error {
+	if err := k.beginWriting(ctx); err != nil {
+		return err
+	}
+	defer func() { <-k.writing }()
+	return f()
+}
+
+func (k *bookmarkKeeper) increment(ctx context.Context, replicas map[int][2]position) error {
+	found, err := k.check(ctx)
+	if err != nil {
+		return err
+	}
+	return k.replace(ctx, found.String(), bookmark{ID: found.ID, Count: found.Count + 1}, replicas)
+}
+
+// check returns the stored bookmark if it is valid. Otherwise it reports the loss, once, and replaces the bookmark.
+func (k *bookmarkKeeper) check(ctx context.Context) (bookmark, error) {
+	text, err := k.read(ctx)
+	if err != nil {
+		return bookmark{}, err
+	}
+	if expected := k.expected.Load(); expected != nil {
+		if found := parseBookmark(text); found.continues(*expected) {
+			return found, nil
+		}
+		if err := k.reportLoss(); err != nil {
+			return bookmark{}, err
+		}
+		k.expected.Store(nil)
+	}
+	if err := k.adopt(ctx, text); err != nil {
+		return bookmark{}, err
+	}
+	return bookmark{}, errDataReplaced
+}
+
+func (k *bookmarkKeeper) reportLoss() error {
+	k.logger.Warn("the store's database was emptied or replaced by an older one; the replicas will copy again")
+	return k.recordLoss()
+}
+
+// adopt gives the database a bookmark that no dump has.
+func (k *bookmarkKeeper) adopt(ctx context.Context, old string) error {
+	return k.replace(ctx, old, bookmark{ID: rand.Text()}, nil)
+}
+
+// replace stores a bookmark in the database, and then in DataDir.
+func (k *bookmarkKeeper) replace(ctx context.Context, old string, next bookmark, replicas map[int][2]position) error {
+	if err := guard.Isolate(func() error { return k.backend.SwapBookmark(ctx, old, next.String()) }); err != nil {
+		return fmt.Errorf("store method SwapBookmark: %w", err)
+	}
+	if text, err := k.read(ctx); err != nil {
+		return err
+	} else if text != next.String() {
+		return fmt.Errorf("store method Bookmark has returned %.80q after SwapBookmark stored %q: "+
+			"give each node a database of its own, and check both methods", text, next)
+	}
+	k.expected.Store(&next)
+	if k.path == "" || ctx.Err() != nil { // A node that has stopped waiting no longer has the lock of DataDir.
+		return ctx.Err()
+	}
+	content, _ := json.Marshal(record{recordFormat, next, k.start, replicas}) // It has only numbers and a string.
+	return fsutil.WriteDurably(k.path, content)
+}
+
+func (k *bookmarkKeeper) read(ctx context.Context) (text string, err error) {
+	err = guard.Isolate(func() (err error) {
+		text, err = k.backend.Bookmark(ctx)
+		return err
+	})
+	if err != nil {
+		return "", fmt.Errorf("store method Bookmark: %w", err)
+	}
+	return text, nil
+}
+
+// readRecord returns nil if DataDir has no record.
+func (k *bookmarkKeeper) readRecord() (last *record, err error) {
+	content, err := os.ReadFile(k.path)
+	if k.path == "" || errors.Is(err, fs.ErrNotExist) {
+		return nil, nil
+	} else if err != nil {
+		return nil, err
+	}
+	if err := json.Unmarshal(content, &last); err != nil || last == nil {
+		return nil, fmt.Errorf("%s is damaged: delete it, and call ReportDataLoss if the database may be old", k.path)
+	}
+	if last.Format != recordFormat {
+		return nil, fmt.Errorf("%w: %s has format %d, and this build reads %d: run the build that wrote it",
+			clusterkit.ErrIncompatibleVersion, k.path, last.Format, recordFormat)
+	}
+	return last, nil
+}

@@ -1,0 +1,232 @@
+package store
+
+import (
+	"cmp"
+	"fmt"
+	"maps"
+	"slices"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/skshohagmiah/clusterkit/hooks/failures"
+	"github.com/skshohagmiah/clusterkit/internal/topology"
+	"github.com/skshohagmiah/clusterkit/internal/util/guard"
+)
+
+// method is the name of a method of Backend.
+type method string
+
+const (
+	methodApply method = "Apply"
+	methodSave  method = "Save"
+	methodLoad  method = "Load"
+	methodDrop  method = "Drop"
+)
+
+const (
+	// applyHangTimeout is how long a call of Apply may take before it is a problem. Replicate waits equally long.
+	applyHangTimeout = 5 * time.Second
+	// copyHangTimeout is how long any other call may neither read nor write before it is a problem.
+	copyHangTimeout = 30 * time.Second
+	// failureMemory is how long a failure remains a problem, unless the method succeeds for that partition.
+	failureMemory = 30 * time.Second
+	// failingWritesSpan is how long the writes of a partition must fail before the backend is examined.
+	failingWritesSpan = time.Second
+)
+
+// callMonitor runs the methods of the backend, and knows which of them fail or hang. The zero value is ready to use.
+// It is safe for concurrent use.
+type callMonitor struct {
+	mu          sync.Mutex
+	running     map[*call]struct{}
+	streaks     map[replicaMethod]*streak
+	lastSuccess time.Time
+}
+
+// call is a running method.
+type call struct {
+	method     method
+	partitions []int
+	activeAt   atomic.Int64 // when it began, or last read or wrote, in Unix nanoseconds
+}
+
+func (c *call) showActivity() { c.activeAt.Store(time.Now().UnixNano()) }
+
+func (c *call) silence(now time.Time) time.Duration { return now.Sub(time.Unix(0, c.activeAt.Load())) }
+
+type replicaMethod struct {
+	method    method
+	partition int
+}
+
+// streak is a series of failures of one method in one partition.
+type streak struct {
+	count       uint64
+	first, last time.Time
+	lastError   string
+	// isOfWrites says that the last failure was that of the node's own change. Such a change may simply be bad, so the
+	// streak is no problem until isConfirmed.
+	isOfWrites, isConfirmed bool
+}
+
+// watch calls f, which calls a method of the backend. It turns a panic into an error, and names the method in any
+// error. A success ends the method's streaks in those partitions.
+func (m *callMonitor) watch(name method, partitions []int, f func(*call) error) error {
+	c := &call{method: name, partitions: partitions}
+	c.showActivity()
+	m.mu.Lock()
+	if m.running == nil {
+		m.running = make(map[*call]struct{})
+	}
+	m.running[c] = struct{}{}
+	m.mu.Unlock()
+
+	err := guard.Isolate(func() error { return f(c) })
+
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	delete(m.running, c)
+	if err != nil {
+		return fmt.Errorf("store method %s: %w", name, err) // Package health recognizes this beginning.
+	}
+	m.lastSuccess = time.Now()
+	for _, index := range partitions {
+		delete(m.streaks, replicaMethod{name, index})
+	}
+	return nil
+}
+
+// recordFailure makes the failure of a method a problem.
+func (m *callMonitor) recordFailure(name method, partition int, err error) {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	s := m.extendStreakLocked(replicaMethod{name, partition}, err)
+	s.isOfWrites, s.isConfirmed = false, true
+}
+
+// recordFailedWrite notes that Apply has failed for a change of this node. It reports whether the writes have failed
+// for so long that the caller should examine the backend, and call confirmFailure if that is broken.
+func (m *callMonitor) recordFailedWrite(partition int, err error) (isDue bool) {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	s := m.extendStreakLocked(replicaMethod{methodApply, partition}, err)
+	s.isOfWrites = true
+	return !s.isConfirmed && s.last.Sub(s.first) >= failingWritesSpan
+}
+
+func (m *callMonitor) confirmFailure(partition int) {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	if s := m.streaks[replicaMethod{methodApply, partition}]; s != nil {
+		s.isConfirmed = true
+	}
+}
+
+func (m *callMonitor) extendStreakLocked(key replicaMethod, err error) *streak {
+	now, s := time.Now(), m.streaks[key]
+	if s == nil || now.Sub(s.last) > failureMemory {
+		if m.streaks == nil {
+			m.streaks = make(map[replicaMethod]*streak)
+		}
+		s = &streak{first: now}
+		m.streaks[key] = s
+	}
+	s.count++
+	s.last, s.lastError = now, failures.PrintableError(err.Error())
+	return s
+}
+
+// wasActiveSince reports whether a call has succeeded, read or written since a time.
+func (m *callMonitor) wasActiveSince(since time.Time) bool {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	for c := range m.running {
+		if c.method != methodApply && c.silence(since) < 0 {
+			return true
+		}
+	}
+	return m.lastSuccess.After(since)
+}
+
+// fault is a method that fails or hangs in one partition.
+type fault struct {
+	replicaMethod
+	isHang bool
+	// stopsWrites is true if the node cannot serve the partition as its primary.
+	stopsWrites bool
+	failures    uint64
+	text        string
+}
+
+// faults returns the present faults, sorted by partition.
+func (m *callMonitor) faults(now time.Time) (faults []fault) {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	for c := range m.running {
+		limit := copyHangTimeout
+		if c.method == methodApply {
+			limit = applyHangTimeout
+		}
+		if c.silence(now) < limit {
+			continue
+		}
+		for _, index := range c.partitions {
+			faults = append(faults, fault{
+				replicaMethod: replicaMethod{c.method, index}, isHang: true, stopsWrites: c.method == methodApply,
+				failures: 1, text: fmt.Sprintf("store method %s: no progress within %v", c.method, limit),
+			})
+		}
+	}
+	maps.DeleteFunc(m.streaks, func(_ replicaMethod, s *streak) bool { return now.Sub(s.last) > failureMemory })
+	for key, s := range m.streaks {
+		if s.isConfirmed {
+			faults = append(faults, fault{
+				replicaMethod: key, stopsWrites: s.isOfWrites, failures: s.count, text: s.lastError,
+			})
+		}
+	}
+	slices.SortFunc(faults, func(a, b fault) int {
+		return cmp.Or(cmp.Compare(a.partition, b.partition), cmp.Compare(a.text, b.text))
+	})
+	return faults
+}
+
+// problemsOf sums faults up as the problems of hooks, on which the cluster acts. For example, it moves the primary
+// roles of a node whose problem has the role primary.
+func problemsOf(faults []fault, t *topology.Topology, nodeID string) (problems []topology.ServiceProblem) {
+	for _, f := range faults {
+		if f.partition >= len(t.Partitions) {
+			continue
+		}
+		kind, role := topology.ProblemHookFailing, f.role(t.Partitions[f.partition].Primary == nodeID)
+		if f.isHang && role != topology.RolePrimary {
+			kind = topology.ProblemHookSlow
+		}
+		i := slices.IndexFunc(problems, func(p topology.ServiceProblem) bool {
+			return p.Kind == kind && p.Workload == topology.HookFor(role)
+		})
+		if i < 0 {
+			i = len(problems)
+			problems = append(problems, topology.ServiceProblem{
+				Kind: kind, Node: nodeID, Workload: topology.HookFor(role), Partition: f.partition, Error: f.text,
+			})
+		}
+		problems[i].Partitions++
+		problems[i].Failures += f.failures
+	}
+	return problems
+}
+
+// role returns the role that the fault keeps the node from filling.
+func (f fault) role(isPrimary bool) topology.Role {
+	switch {
+	case f.stopsWrites && isPrimary:
+		return topology.RolePrimary
+	case f.method == methodApply:
+		return topology.RoleReplica
+	case f.method == methodDrop:
+		return topology.RoleNone
+	}
+	return topology.RoleLearner
+}

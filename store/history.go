@@ -1,0 +1,92 @@
+package store
+
+import "slices"
+
+const (
+	// A history has at least minSegments, so that dropping the oldest one keeps most of it.
+	minSegments     = 8
+	maxSegmentBytes = 1 << 20
+)
+
+// history has the latest changes of all partitions of a node, for the replicas that return. It lives only in memory.
+//
+// An entry says that a change leads from one position to another. That stays true whatever happens to this node's own
+// data, so only a split, which changes the meaning of a partition's index, invalidates entries.
+type history struct {
+	maxBytes int
+	bytes    int // the capacity of all segments
+	// segments have encoded entries, oldest first. Only the last one grows, and none is reused.
+	segments [][]byte
+}
+
+func (h *history) add(e *entry) {
+	if last := len(h.segments) - 1; last >= 0 && e.size() <= cap(h.segments[last])-len(h.segments[last]) {
+		h.segments[last] = appendEntry(h.segments[last], e)
+		return
+	}
+	size := max(e.size(), min(h.maxBytes/minSegments, maxSegmentBytes))
+	if size > h.maxBytes {
+		return // The chain of this partition breaks here, and those of the others survive.
+	}
+	for h.bytes+size > h.maxBytes {
+		h.bytes -= cap(h.segments[0])
+		h.segments = slices.Delete(h.segments, 0, 1)
+	}
+	h.segments = append(h.segments, appendEntry(make([]byte, 0, size), e))
+	h.bytes += size
+}
+
+func (h *history) clear() { h.segments, h.bytes = nil, 0 }
+
+// snapshot returns the present entries, which the caller may read while the history changes.
+func (h *history) snapshot() pastEntries { return slices.Clone(h.segments) }
+
+// pastEntries has the segments of a history at one moment.
+type pastEntries [][]byte
+
+// newestFirst yields the encoded entries of a partition.
+func (past pastEntries) newestFirst(partition int) func(yield func(entryHeader) bool) {
+	return func(yield func(entryHeader) bool) {
+		var found []entryHeader
+		for _, segment := range slices.Backward(past) {
+			found = found[:0]
+			for rest := entryHeader(segment); len(rest) > 0; rest = rest[rest.size():] {
+				if rest.partition() == partition {
+					found = append(found, rest[:rest.size()])
+				}
+			}
+			for _, e := range slices.Backward(found) {
+				if !yield(e) {
+					return
+				}
+			}
+		}
+	}
+}
+
+// missedBy returns the encoded entries, oldest first, that bring a replica to the position target. It returns false if
+// the replica needs a copy: its chain is another one, or the history does not reach back far enough.
+func (past pastEntries) missedBy(replica progress, partition int, target position) (missed []entryHeader, ok bool) {
+	if !replica.isKnown {
+		return nil, false
+	}
+	if replica == exactly(target) {
+		return nil, true
+	}
+	at, hasNewest := target, replica.newest == target
+	for e := range past.newestFirst(partition) {
+		if e.step().to != at {
+			continue
+		}
+		missed, at = append(missed, e), e.step().from
+		hasNewest = hasNewest || replica.newest == at
+		if !at.isAfter(replica.complete) {
+			break
+		}
+	}
+	if at != replica.complete || !hasNewest {
+		return nil, false
+	}
+	slices.Reverse(missed)
+	return missed, true
+}

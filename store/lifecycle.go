@@ -1,0 +1,225 @@
+package store
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io/fs"
+	"net"
+	"os"
+	"path/filepath"
+	"time"
+
+	"github.com/skshohagmiah/clusterkit"
+	"github.com/skshohagmiah/clusterkit/internal/topology"
+	"github.com/skshohagmiah/clusterkit/internal/util/wakeup"
+)
+
+const (
+	// probeInterval is how often a node reads the bookmark, and advances it under load.
+	probeInterval = 500 * time.Millisecond
+	// probeTimeout is how long a database may take for its bookmark.
+	probeTimeout = 5 * time.Second
+	// closeTimeout limits the wait for Apply and the bookmark at a clean stop. The next start then copies.
+	closeTimeout = 2 * time.Second
+)
+
+// attachment implements tablehost.OwnStore, whose methods are not part of the API of a Store.
+type attachment struct{ *Store }
+
+// Open implements tablehost.OwnStore.
+func (a attachment) Open(start uint64, isVolatile bool, recordLoss func() error) (isChecked bool, err error) {
+	if err := a.open(start, isVolatile, recordLoss); err != nil {
+		return false, fmt.Errorf("clusterkit: open the store: %w", err)
+	}
+	return isVolatile || a.bookmarks != nil, nil
+}
+
+func (s *Store) open(start uint64, isVolatile bool, recordLoss func() error) (err error) {
+	if err := os.MkdirAll(s.tempDir, 0o700); err != nil {
+		return err
+	}
+	for protocol, handle := range map[string]streamHandler{changesProtocol: s.receiveChanges, copyProtocol: s.serveCopy} {
+		listener, err := s.host.ListenStream(protocol) // The node closes it.
+		if err != nil {
+			return err
+		}
+		s.servers = append(s.servers, func() { s.serve(listener, handle) })
+	}
+
+	path := filepath.Join(s.host.DataDir(), recordFile)
+	bookmarker, hasBookmark := s.backend.(Bookmarker)
+	if !hasBookmark || isVolatile {
+		// A later build must not compare the database with a bookmark that this one has not advanced.
+		if err := os.Remove(path); err != nil && !errors.Is(err, fs.ErrNotExist) {
+			return err
+		}
+		path = ""
+	}
+	var replicas map[int][2]position
+	if hasBookmark {
+		s.bookmarks = &bookmarkKeeper{
+			backend: bookmarker, path: path, start: start, recordLoss: recordLoss, logger: s.logger,
+			writing: make(chan struct{}, 1),
+		}
+		err := s.within(s.lifetime, 2*probeTimeout, func(ctx context.Context) (err error) {
+			replicas, err = s.bookmarks.open(ctx)
+			return err
+		})
+		if err != nil {
+			return fmt.Errorf("%w; start the database before the node", err)
+		}
+	}
+
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.generation = s.ownership.StoreGeneration()
+	for index, saved := range replicas {
+		p := s.partitionLocked(index)
+		p.progress, p.isAssumed = progress{isKnown: true, complete: saved[0], newest: saved[1]}, false
+	}
+	return nil
+}
+
+// within calls f, and returns after a timeout even if f ignores its context.
+func (s *Store) within(ctx context.Context, timeout time.Duration, f func(context.Context) error) error {
+	ctx, cancel := context.WithTimeout(ctx, timeout)
+	defer cancel()
+	done := make(chan error, 1)
+	s.goroutines.Go(func() { done <- f(ctx) })
+	select {
+	case err := <-done:
+		return err
+	case <-ctx.Done():
+		return fmt.Errorf("the backend has not responded within %v: %w", timeout, ctx.Err())
+	}
+}
+
+// Run implements tablehost.OwnStore.
+func (a attachment) Run(ctx context.Context) error {
+	defer a.endApplies()
+	a.goroutines.Go(a.applyQueue)
+	for _, serve := range a.servers {
+		a.goroutines.Go(serve)
+	}
+	if a.bookmarks != nil {
+		a.goroutines.Go(a.probeDatabase)
+		a.goroutines.Go(a.advanceBookmark)
+	}
+	<-ctx.Done()
+	a.endLifetime()
+	if !errors.Is(context.Cause(ctx), clusterkit.ErrStopped) {
+		return nil
+	}
+	if err := a.within(a.applyCtx, closeTimeout, a.close); err != nil {
+		a.logger.Warn("the store has not stopped cleanly, so the next start copies its partitions", "error", err)
+	}
+	return nil
+}
+
+// close waits for the calls that change the backend, and saves the progress of the replicas.
+func (s *Store) close(ctx context.Context) error {
+	replicas := make(map[int][2]position)
+	for index := range s.ownership.Topology().Partitions {
+		err := s.await(ctx, index, func(p *partition) bool {
+			if p.isIdle() && p.progress.isKnown && !p.isAssumed {
+				replicas[index] = [2]position{p.progress.complete, p.progress.newest}
+			}
+			return p.isIdle()
+		})
+		if err != nil {
+			return err
+		}
+	}
+	if s.bookmarks == nil {
+		return nil
+	}
+	return s.bookmarks.close(ctx, replicas)
+}
+
+// streamHandler serves one connection until it fails or ctx is done.
+type streamHandler func(ctx context.Context, conn net.Conn) error
+
+func (s *Store) serve(listener net.Listener, handle streamHandler) {
+	defer context.AfterFunc(s.lifetime, func() { _ = listener.Close() })()
+	for {
+		conn, err := listener.Accept()
+		if err != nil {
+			return // It fails only when it is closed.
+		}
+		s.goroutines.Go(func() {
+			ctx, cancel := context.WithCancel(s.lifetime)
+			defer cancel()
+			context.AfterFunc(ctx, func() { _ = conn.Close() })
+			_ = handle(ctx, conn) // The other node reports the failure.
+		})
+	}
+}
+
+// advanceBookmark keeps dumps from passing for the database, until the node stops.
+func (s *Store) advanceBookmark() {
+	for wakeup.Sleep(s.lifetime, probeInterval) {
+		if !s.hasChanged.Swap(false) {
+			continue
+		}
+		// Its context must outlast the node's, or a stop could leave a swap in flight beside the last one.
+		if err := s.bookmarks.advance(s.applyCtx); err != nil {
+			s.hasChanged.Store(true)
+			if !errors.Is(err, errDataReplaced) && s.lifetime.Err() == nil && !s.isReportedDown() {
+				s.logger.Warn("cannot advance the store's bookmark", "error", err)
+			}
+		}
+	}
+}
+
+// probeDatabase tells the cluster when the database stops or returns, and notices if it was emptied.
+func (s *Store) probeDatabase() {
+	hasReported := false
+	for wakeup.Sleep(s.lifetime, probeInterval) {
+		done := make(chan error, 1)
+		s.goroutines.Go(func() { done <- s.bookmarks.verify(s.lifetime) })
+		for isRunning := true; isRunning; {
+			var err error
+			select {
+			case err = <-done:
+				isRunning = false
+			case <-time.After(probeTimeout):
+				if s.calls.wasActiveSince(time.Now().Add(-probeTimeout)) {
+					continue // The database is busy, for example because copies use all its connections.
+				}
+				err = fmt.Errorf("store method Bookmark: no response within %v", probeTimeout)
+			case <-s.lifetime.Done():
+				return
+			}
+			hasReported = s.reportProbe(err, hasReported)
+		}
+	}
+}
+
+// reportProbe makes the node's impairment agree with the result of a probe. It withdraws only its own report, and
+// returns whether that may be in force.
+func (s *Store) reportProbe(err error, hasReported bool) bool {
+	isDown := err != nil && !errors.Is(err, errDataReplaced) && s.lifetime.Err() == nil
+	switch {
+	case isDown && !s.isReportedDown():
+		if !hasReported {
+			s.logger.Error("the store's database is down", "error", err)
+		}
+		_ = s.node.ReportImpairment(s.lifetime, clusterkit.ImpairmentStoreDown) // The next probe tries again.
+		return true
+	case !isDown && hasReported && s.isReportedDown():
+		s.logger.Info("the store's database is back")
+		return s.node.ReportImpairment(s.lifetime, clusterkit.ImpairmentNone) != nil
+	}
+	return hasReported
+}
+
+func (s *Store) isReportedDown() bool {
+	self := s.ownership.Topology().Node(s.host.ID())
+	return self != nil && self.Impairment == clusterkit.ImpairmentStoreDown
+}
+
+// Problems implements tablehost.OwnStore.
+func (a attachment) Problems() []topology.ServiceProblem {
+	return problemsOf(a.calls.faults(time.Now()), a.ownership.Topology(), a.host.ID())
+}

@@ -1,0 +1,201 @@
+package store
+
+import (
+	"context"
+	"fmt"
+	"time"
+
+	"github.com/skshohagmiah/clusterkit"
+)
+
+// partition is this node's replica of one partition. Store.mu guards all fields.
+type partition struct {
+	index    int
+	progress progress
+	// isAssumed is true until the first transition shows whether the partition is as new as progress assumes.
+	isAssumed bool
+
+	// These fields decide which changes the replica accepts; see judge.
+	epoch         uint64   // the highest that the node has seen
+	accepted      position // of the last change from another node
+	copied        position // of the last copy or catch-up
+	droppedAt     uint64   // the topology version in which the node last gave the replica up
+	minPartitions int      // the number of partitions after the last split of the local data
+
+	promotedIn uint64 // the epoch of the last promotion
+	sequence   uint64 // the last number that this process has used as the primary
+
+	queued    int       // the changes in Store.queue
+	abandoned int       // the node's own changes that are queued or being applied, and whose writers have given up
+	busySince time.Time // when a goroutine took the exclusive right to change the backend, or zero
+	backlog   *backlog  // holds new changes back during a copy; otherwise nil
+}
+
+func (p *partition) isBusy() bool { return !p.busySince.IsZero() }
+func (p *partition) isIdle() bool { return !p.isBusy() && p.queued == 0 }
+
+// isStuck reports whether the replica has been busy for so long that further changes would only fill the memory.
+func (p *partition) isStuck() bool { return p.isBusy() && time.Since(p.busySince) > stuckTimeout }
+
+// lead returns the position from which the primary continues. If its data matches none, it names a new one. No other
+// replica has that position, so none can catch up across it.
+func (p *partition) lead(epoch uint64) position {
+	if !p.progress.isExact() {
+		p.sequence++
+		p.progress = exactly(position{Epoch: epoch, Sequence: p.sequence})
+	}
+	return p.progress.complete
+}
+
+// advance numbers a change that the primary has applied.
+func (p *partition) advance(epoch uint64) step {
+	from := p.lead(epoch)
+	p.sequence++
+	p.progress = exactly(position{Epoch: epoch, Sequence: p.sequence})
+	return step{from: from, to: p.progress.complete}
+}
+
+// partitionLocked returns the replica of a partition. The caller holds s.mu.
+func (s *Store) partitionLocked(index int) *partition {
+	p := s.partitions[index]
+	if p == nil {
+		p = &partition{index: index, progress: exactly(position{}), isAssumed: true}
+		s.partitions[index] = p
+	}
+	return p
+}
+
+// lockPartition locks s.mu, and returns the replica of a partition. Its progress reflects any reported loss of data.
+func (s *Store) lockPartition(index int) *partition {
+	s.mu.Lock()
+	s.forgetLostProgressLocked()
+	return s.partitionLocked(index)
+}
+
+// forgetLostProgressLocked makes all replicas copy, if the data has been reported as lost. The caller holds s.mu.
+func (s *Store) forgetLostProgressLocked() {
+	if generation := s.ownership.StoreGeneration(); generation != s.generation {
+		s.generation = generation
+		for _, p := range s.partitions {
+			p.progress = progress{}
+		}
+	}
+}
+
+// await calls attempt under s.mu, now and whenever a partition has changed, until it returns true or ctx is done.
+func (s *Store) await(ctx context.Context, index int, attempt func(*partition) bool) error {
+	changed, unsubscribe := s.released.Subscribe()
+	defer unsubscribe()
+	for {
+		isDone := attempt(s.lockPartition(index))
+		s.mu.Unlock()
+		if isDone {
+			return nil
+		}
+		select {
+		case <-changed:
+		case <-ctx.Done():
+			return ctx.Err()
+		}
+	}
+}
+
+// exclusively calls f after the partition's queued changes, and keeps later ones waiting until it returns.
+func (s *Store) exclusively(ctx context.Context, index int, f func() error) error {
+	err := s.await(ctx, index, func(p *partition) bool {
+		if !p.isIdle() {
+			return false
+		}
+		p.busySince = time.Now()
+		return true
+	})
+	if err != nil {
+		return err
+	}
+	defer func() {
+		s.lockPartition(index).busySince = time.Time{}
+		s.mu.Unlock()
+		s.announceRelease()
+	}()
+	return f()
+}
+
+// setProgress replaces the progress of a replica.
+func (s *Store) setProgress(index int, next progress) {
+	s.lockPartition(index).progress = next
+	s.mu.Unlock()
+}
+
+// onTransition is the node's OnTransition hook.
+func (s *Store) onTransition(ctx context.Context, t clusterkit.Transition) error {
+	p := s.lockPartition(t.Partition)
+	p.epoch = max(p.epoch, t.Epoch)
+	// The first replicas of a partition are in sync without a copy. Any other may have data from an earlier life.
+	isFirstReplica := !t.Resumed && (t.After == clusterkit.RolePrimary || t.After == clusterkit.RoleReplica)
+	if p.isAssumed && !isFirstReplica {
+		p.progress = progress{}
+	}
+	p.isAssumed = false
+	if t.After == clusterkit.RoleNone {
+		p.droppedAt = t.Version
+	}
+	s.mu.Unlock()
+
+	switch t.After {
+	case clusterkit.RolePrimary:
+		return s.promote(ctx, t)
+	case clusterkit.RoleLearner:
+		return s.learn(ctx, t)
+	case clusterkit.RoleNone:
+		return s.drop(ctx, t.Partition)
+	}
+	return nil
+}
+
+// promote waits for the changes of earlier primaries, so that none of them appears between a read and its write.
+func (s *Store) promote(ctx context.Context, t clusterkit.Transition) error {
+	if err := s.bookmarks.verify(ctx); err != nil {
+		return err
+	}
+	defer s.released.Wake()
+	return s.await(ctx, t.Partition, func(p *partition) bool {
+		if !p.isIdle() {
+			return false
+		}
+		p.promotedIn = t.Epoch
+		p.lead(t.Epoch)
+		return true
+	})
+}
+
+func (s *Store) drop(ctx context.Context, index int) error {
+	return s.exclusively(ctx, index, func() error {
+		s.setProgress(index, progress{})
+		return s.runMethod(ctx, methodDrop, index, func(*call) error { return s.backend.Drop(ctx, index) })
+	})
+}
+
+// split is the node's OnSplit hook. Replicas that were equal are equal in both halves, so those keep the position.
+func (s *Store) split(ctx context.Context, splitter Splitter, split clusterkit.Split) error {
+	s.lockPartition(split.From).minPartitions = 2 * (split.Into - split.From)
+	s.mu.Unlock()
+	return s.exclusively(ctx, split.From, func() error {
+		parent := s.lockPartition(split.From)
+		inherited, generation := parent.progress, s.generation
+		parent.progress = progress{}
+		s.history.clear() // Its changes would put keys back into the parent.
+		s.mu.Unlock()
+
+		if err := splitter.Split(ctx, split); err != nil {
+			return fmt.Errorf("store method Split: %w", err)
+		}
+
+		child := s.lockPartition(split.Into)
+		defer s.mu.Unlock()
+		if !inherited.isExact() || parent.isAssumed || generation != s.generation {
+			inherited = progress{}
+		}
+		parent.progress, child.progress, child.isAssumed = inherited, inherited, false
+		return nil
+	})
+}

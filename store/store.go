@@ -1,0 +1,250 @@
+package store
+
+import (
+	"bytes"
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"log/slog"
+	"sync"
+	"sync/atomic"
+
+	"github.com/skshohagmiah/clusterkit"
+	"github.com/skshohagmiah/clusterkit/hooks/ownership"
+	"github.com/skshohagmiah/clusterkit/internal/outcome"
+	"github.com/skshohagmiah/clusterkit/internal/tablehost"
+	"github.com/skshohagmiah/clusterkit/internal/util/wakeup"
+)
+
+// MaxChangeBytes is the most that the key and the data of one change may have together: 4 MiB.
+const MaxChangeBytes = 4 << 20
+
+const defaultHistoryBytes = 64 << 20
+
+// Change is one write. It sets or deletes what belongs to its key, so applying it twice does no harm. "The balance is
+// 70" is a change, and "subtract 30" is not; compute the former with [Store.Update].
+type Change struct {
+	// Partition is the index of the key's partition.
+	Partition int
+	// Key is the key of Write or Update.
+	Key string
+	// Data has the program's own bytes. For example, it can be the new value, or empty for a delete.
+	// The backend may keep it, and must not modify it.
+	Data []byte
+}
+
+// Backend is the database of one node. It may also be a [Bookmarker] and a [Splitter].
+//
+// The calls of Apply, Load and Drop for one partition never overlap. All other calls may, and so may your own reads.
+// A method must change nothing after it has returned, so wait for a slow database instead of giving up on it.
+// If a method fails, panics or hangs, the cluster continues without that replica, and its health names the method.
+type Backend interface {
+	// Apply stores changes in their order. They may belong to different partitions. With StorageDurable, it returns
+	// nil only when they are on disk. The slice is valid only during the call. ctx ends when the node stops.
+	//
+	// After an error, the store tries again with smaller batches, so a change that Apply rejects fails only its own
+	// write. If Apply has not stored that change, wrap clusterkit.ErrInvalid to tell the writer so. After other errors
+	// the store may repeat an earlier change, or pass no changes, to see whether the backend still works.
+	Apply(ctx context.Context, changes []Change) error
+	// Save writes the data of a partition, in any format that Load reads. Changes continue meanwhile, and the output
+	// may have any of them, so a scan in pages is as good as a snapshot. ctx ends when the copy is abandoned.
+	Save(ctx context.Context, partition int, to io.Writer) error
+	// Load replaces the data of a partition with what Save has written on another node. It is called only when all of
+	// that has arrived, and need not be atomic. With StorageDurable, it returns nil only when the data is on disk.
+	// If the database has a single writer, use many small transactions, so that Apply can run in between.
+	Load(ctx context.Context, partition int, from io.Reader) error
+	// Drop deletes the data of a partition. The partition may have none.
+	Drop(ctx context.Context, partition int) error
+}
+
+// Bookmarker is a [Backend] that keeps a string of at most 64 ASCII bytes for the store, in the same database as its
+// data. Implement it for any database that outlives the process.
+//
+// The bookmark shows that the database is still the one that the node has written to. So a node that restarts after
+// a clean stop fetches only the changes that it has missed. And if someone empties the database or restores an old
+// dump, the node notices that, serves nothing from it, and copies its partitions again. Without a bookmark, each
+// restart copies everything, and you must call ClusterKit.ReportDataLoss yourself.
+//
+// The store reads the bookmark before the node joins, and Start fails if it cannot. It then reads it twice a second,
+// and reports clusterkit.ImpairmentStoreDown while that fails. To keep reads from seeing a database that was emptied
+// since the last look, let them fail if it has no bookmark. The bookmark advances twice a second under load, so a dump
+// from the last half second before a crash passes for the database itself.
+type Bookmarker interface {
+	// Bookmark returns the stored string, or "" if there is none. It must not wait for other writers.
+	Bookmark(ctx context.Context) (string, error)
+	// SwapBookmark stores next if the stored string is old, in one transaction. Otherwise it does nothing, and returns
+	// nil. With StorageDurable, it returns only when the string is on disk.
+	SwapBookmark(ctx context.Context, old, next string) error
+}
+
+// Splitter is a [Backend] that lets Admin.SplitPartitions double the number of partitions.
+type Splitter interface {
+	// Split moves each key for which s.Moves is true from the partition s.From to s.Into. No change of either is
+	// applied meanwhile, and writes wait. A node that crashes during a split calls it again. An error stops the node.
+	Split(ctx context.Context, s clusterkit.Split) error
+}
+
+// Options configures a [Store]. The zero value is ready to use.
+type Options struct {
+	// HistoryBytes limits the memory in which the node keeps its latest changes, of all partitions together. A replica
+	// that has missed more needs a copy. Each change takes 44 bytes besides its key and data, so the default of 64 MiB
+	// covers a minute of 2,000 changes per second with 500 bytes each.
+	HistoryBytes int
+	// TempDir is the directory in which a copy waits until it is complete, together with the changes that arrive
+	// meanwhile. It needs room for the partitions that the node copies concurrently, which Config.NodeCopies limits.
+	// Default: Options.DataDir of the node.
+	TempDir string
+}
+
+// Store replicates the [Backend] of one node. Its methods may be called concurrently.
+type Store struct {
+	node      *clusterkit.ClusterKit
+	host      tablehost.Node
+	ownership *ownership.Manager
+	backend   Backend
+	logger    *slog.Logger
+	tempDir   string
+	servers   []func() // accept the streams of other nodes
+
+	// lifetime ends when the node stops. The calls of Apply may then still finish, until applyCtx ends.
+	lifetime, applyCtx      context.Context
+	endLifetime, endApplies context.CancelFunc
+	// goroutines is never awaited, because one of them may hang in the backend.
+	goroutines sync.WaitGroup
+
+	links     links
+	calls     callMonitor
+	bookmarks *bookmarkKeeper // nil unless the backend is a Bookmarker
+	counters  counters
+	// hasChanged says that the backend may have changed since its bookmark did.
+	hasChanged atomic.Bool
+
+	queued   chan struct{} // wakes the goroutine that applies the queue
+	released wakeup.Set    // signals changes of the partitions to await
+
+	// mu also guards the fields of the partitions. It is never held during a call of the backend.
+	mu         sync.Mutex
+	partitions map[int]*partition
+	queue      []queuedChange
+	history    history
+	generation uint64 // the node's store generation, to which the progress of the partitions belongs
+}
+
+// New makes a node replicate a backend. Call it before Start, on every node, and close the database only after the
+// node has stopped. If the data is in memory, set Options.Storage of the node to StorageVolatile.
+//
+// The error is ErrInvalid for a bad argument, ErrConflict if the node already has a store, and ErrStarted or ErrStopped
+// if it is too late. New does not call the backend.
+func New(node *clusterkit.ClusterKit, backend Backend, options Options) (*Store, error) {
+	switch {
+	case node == nil || backend == nil:
+		return nil, fmt.Errorf("%w: store.New needs a node and a backend", clusterkit.ErrInvalid)
+	case options.HistoryBytes < 0:
+		return nil, fmt.Errorf("%w: HistoryBytes is %d: use a positive size, or 0 for the default",
+			clusterkit.ErrInvalid, options.HistoryBytes)
+	}
+	host := tablehost.Of(node)
+	s := &Store{
+		node: node, host: host, backend: backend, logger: host.Logger(),
+		tempDir:    cmp.Or(options.TempDir, host.DataDir()),
+		queued:     make(chan struct{}, 1),
+		partitions: make(map[int]*partition),
+		history:    history{maxBytes: cmp.Or(options.HistoryBytes, defaultHistoryBytes)},
+	}
+	var err error
+	s.ownership, err = host.AttachStore(attachment{s})
+	switch {
+	case errors.Is(err, clusterkit.ErrConflict):
+		return nil, fmt.Errorf("%w: the node already has a store: keep all data in one backend", err)
+	case err != nil:
+		return nil, fmt.Errorf("%w: call store.New before Start", err)
+	}
+	s.lifetime, s.endLifetime = context.WithCancel(context.Background())
+	s.applyCtx, s.endApplies = context.WithCancel(context.Background())
+	host.AddMetrics(s.collectMetrics)
+	node.OnTransition(s.onTransition)
+	if splitter, ok := backend.(Splitter); ok {
+		node.OnSplit(func(ctx context.Context, split clusterkit.Split) error { return s.split(ctx, splitter, split) })
+	}
+	return s, nil
+}
+
+// Write applies a change on this node and on the other replicas of the key's partition. It returns nil when all
+// in-sync replicas have it. Call it on the key's primary, to which ClusterKit.Route brings a request. All replicas
+// apply the changes of one key in the same order. Write keeps no reference to change.
+//
+// The rules for failed and slow followers are those of ClusterKit.Replicate. Canceling ctx does not stop a change that
+// has begun.
+//
+// After these errors, nothing was written:
+//   - A *NotPrimaryError if another node is the primary, or if there is none for five seconds.
+//   - ErrUnavailable if the partition lacks Settings.MinInSyncReplicas, or the node is not running.
+//   - ErrInvalid if the change exceeds [MaxChangeBytes], or if Apply has rejected it with that error.
+//   - ctx.Err() by itself.
+//
+// Any other error matches ErrUnknown, and also the error of Apply if that was the cause. The change may then be on only
+// some replicas, and can appear or disappear in a later failover, so write again until it succeeds. If that is not
+// enough, use a state machine of package replica/statemachine.
+func (s *Store) Write(ctx context.Context, key string, change []byte) error {
+	if err := checkSize(key, change); err != nil {
+		return err
+	}
+	return s.Update(ctx, key, func(context.Context, int) ([]byte, error) { return change, nil })
+}
+
+// Update is like [Store.Write], but first calls decide, which reads the key from the backend and returns the change.
+// No other write of the key runs between the two, so an increment is never lost.
+//
+// If decide returns an error, Update writes nothing, and returns that error. The context of decide ends with ctx, or
+// when the node loses the partition. Decide must not write the same key itself.
+func (s *Store) Update(
+	ctx context.Context, key string, decide func(ctx context.Context, partition int) (change []byte, err error),
+) error {
+	if decide == nil {
+		return fmt.Errorf("%w: Update needs a function", clusterkit.ErrInvalid)
+	}
+	// ClusterKit.Write takes any error of its function for a partial write, so a refusal goes around it.
+	var refusal error
+	err := s.ownership.Write(ctx, key, func(ctx context.Context, token ownership.Token) (err error) {
+		if refusal = s.awaitAbandoned(ctx, token.Partition); refusal != nil {
+			return nil
+		}
+		var data []byte
+		if data, refusal = decide(ctx, token.Partition); refusal != nil {
+			return nil
+		}
+		if refusal = checkSize(key, data); refusal != nil {
+			return nil
+		}
+		replication, err := s.submit(ctx, token, Change{Partition: token.Partition, Key: key, Data: bytes.Clone(data)})
+		switch {
+		case err == nil:
+			return replication.Wait(ctx)
+		case outcome.IsCertain(err):
+			refusal = err
+			return nil
+		}
+		return err
+	})
+	return cmp.Or(err, refusal) // If the node has lost the partition, decide may have read old data.
+}
+
+// Read calls read, which reads the key from the backend, while this node is the key's primary. If Read returns nil,
+// read has seen every write that was acknowledged before. Read may call it more than once, so use the result only
+// afterwards. The errors are that of read, and those of ClusterKit.Read.
+func (s *Store) Read(ctx context.Context, key string, read func(partition int) error) error {
+	if read == nil {
+		return fmt.Errorf("%w: Read needs a function", clusterkit.ErrInvalid)
+	}
+	return s.node.Read(ctx, key, func(p *clusterkit.Partition) error { return read(p.Index) })
+}
+
+func checkSize(key string, data []byte) error {
+	if size := len(key) + len(data); size > MaxChangeBytes {
+		return fmt.Errorf("%w: the key and the change have %d bytes: use at most %d, or several keys",
+			clusterkit.ErrInvalid, size, MaxChangeBytes)
+	}
+	return nil
+}
