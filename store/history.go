@@ -1,6 +1,9 @@
 package store
 
-import "slices"
+import (
+	"iter"
+	"slices"
+)
 
 const (
 	// A history has at least minSegments, so that dropping the oldest one keeps most of it.
@@ -15,8 +18,10 @@ const (
 type history struct {
 	maxBytes int
 	bytes    int // the capacity of all segments
-	// segments have encoded entries, oldest first. Only the last one grows, and none is reused.
+	// segments have encoded entries, oldest first. Only the last one grows.
 	segments [][]byte
+	// shared counts the oldest segments, which a snapshot may still read. The others are reused when they expire.
+	shared int
 }
 
 func (h *history) add(e *entry) {
@@ -28,24 +33,38 @@ func (h *history) add(e *entry) {
 	if size > h.maxBytes {
 		return // The chain of this partition breaks here, and those of the others survive.
 	}
-	for h.bytes+size > h.maxBytes {
-		h.bytes -= cap(h.segments[0])
-		h.segments = slices.Delete(h.segments, 0, 1)
-	}
-	h.segments = append(h.segments, appendEntry(make([]byte, 0, size), e))
+	h.segments = append(h.segments, appendEntry(h.makeRoom(size), e))
 	h.bytes += size
 }
 
-func (h *history) clear() { h.segments, h.bytes = nil, 0 }
+// makeRoom drops the oldest segments until a new one fits, and returns that one.
+func (h *history) makeRoom(size int) (segment []byte) {
+	for h.bytes+size > h.maxBytes {
+		if h.shared == 0 && cap(h.segments[0]) == size {
+			segment = h.segments[0][:0]
+		}
+		h.bytes -= cap(h.segments[0])
+		h.segments, h.shared = slices.Delete(h.segments, 0, 1), max(h.shared-1, 0)
+	}
+	if segment == nil {
+		return make([]byte, 0, size)
+	}
+	return segment
+}
+
+func (h *history) clear() { *h = history{maxBytes: h.maxBytes} }
 
 // snapshot returns the present entries, which the caller may read while the history changes.
-func (h *history) snapshot() pastEntries { return slices.Clone(h.segments) }
+func (h *history) snapshot() pastEntries {
+	h.shared = len(h.segments)
+	return slices.Clone(h.segments)
+}
 
 // pastEntries has the segments of a history at one moment.
 type pastEntries [][]byte
 
 // newestFirst yields the encoded entries of a partition.
-func (past pastEntries) newestFirst(partition int) func(yield func(entryHeader) bool) {
+func (past pastEntries) newestFirst(partition int) iter.Seq[entryHeader] {
 	return func(yield func(entryHeader) bool) {
 		var found []entryHeader
 		for _, segment := range slices.Backward(past) {
