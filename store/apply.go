@@ -275,8 +275,8 @@ func (s *Store) judgeFailedWrite(index int, err error) {
 		}
 		break
 	}
-	if s.callApply(known, []int{index}) != nil {
-		s.calls.confirmFailure(index)
+	if err := s.callApply(known, []int{index}); err != nil {
+		s.calls.confirmFailure(methodApply, index, err)
 	}
 }
 

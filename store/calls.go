@@ -3,6 +3,7 @@ package store
 import (
 	"cmp"
 	"fmt"
+	"log/slog"
 	"maps"
 	"slices"
 	"sync"
@@ -35,25 +36,31 @@ const (
 	failingWritesSpan = time.Second
 )
 
-// callMonitor runs the methods of the backend, and knows which of them fail or hang. The zero value is ready to use.
-// It is safe for concurrent use.
+// callMonitor runs the methods of the backend, and knows which of them fail or hang. It is safe for concurrent use.
 type callMonitor struct {
+	logger *slog.Logger
+
 	mu          sync.Mutex
 	running     map[*call]struct{}
 	streaks     map[replicaMethod]*streak
 	lastSuccess time.Time
 }
 
-// call is a running method.
-type call struct {
-	method     method
-	partitions []int
-	activeAt   atomic.Int64 // when it began, or last read or wrote, in Unix nanoseconds
+func newCallMonitor(logger *slog.Logger) *callMonitor {
+	return &callMonitor{logger: logger, running: make(map[*call]struct{}), streaks: make(map[replicaMethod]*streak)}
 }
 
-func (c *call) showActivity() { c.activeAt.Store(time.Now().UnixNano()) }
+// call is a running method.
+type call struct {
+	method      method
+	partitions  []int
+	began       time.Time
+	activeAfter atomic.Int64 // the time from began to its last read or write
+}
 
-func (c *call) silence(now time.Time) time.Duration { return now.Sub(time.Unix(0, c.activeAt.Load())) }
+func (c *call) showActivity() { c.activeAfter.Store(int64(time.Since(c.began))) }
+
+func (c *call) lastActivity() time.Time { return c.began.Add(time.Duration(c.activeAfter.Load())) }
 
 type replicaMethod struct {
 	method    method
@@ -73,16 +80,15 @@ type streak struct {
 // watch calls f, which calls a method of the backend. It turns a panic into an error, and names the method in any
 // error. A success ends the method's streaks in those partitions.
 func (m *callMonitor) watch(name method, partitions []int, f func(*call) error) error {
-	c := &call{method: name, partitions: partitions}
-	c.showActivity()
+	c := &call{method: name, partitions: partitions, began: time.Now()}
 	m.mu.Lock()
-	if m.running == nil {
-		m.running = make(map[*call]struct{})
-	}
 	m.running[c] = struct{}{}
 	m.mu.Unlock()
 
 	err := guard.Isolate(func() error { return f(c) })
+	if guard.FaultOf(err) != nil {
+		m.logger.Error("store method panicked", "method", string(name), "error", guard.WithStack(err))
+	}
 
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -100,9 +106,9 @@ func (m *callMonitor) watch(name method, partitions []int, f func(*call) error) 
 // recordFailure makes the failure of a method a problem.
 func (m *callMonitor) recordFailure(name method, partition int, err error) {
 	m.mu.Lock()
-	defer m.mu.Unlock()
-	s := m.extendStreakLocked(replicaMethod{name, partition}, err)
-	s.isOfWrites, s.isConfirmed = false, true
+	m.extendStreakLocked(replicaMethod{name, partition}, err).isOfWrites = false
+	m.mu.Unlock()
+	m.confirmFailure(name, partition, err)
 }
 
 // recordFailedWrite notes that Apply has failed for a change of this node. It reports whether the writes have failed
@@ -115,20 +121,23 @@ func (m *callMonitor) recordFailedWrite(partition int, err error) (isDue bool) {
 	return !s.isConfirmed && s.last.Sub(s.first) >= failingWritesSpan
 }
 
-func (m *callMonitor) confirmFailure(partition int) {
+// confirmFailure makes a streak a problem, and logs that once.
+func (m *callMonitor) confirmFailure(name method, partition int, err error) {
 	m.mu.Lock()
-	defer m.mu.Unlock()
-	if s := m.streaks[replicaMethod{methodApply, partition}]; s != nil {
+	s := m.streaks[replicaMethod{name, partition}]
+	isNew := s != nil && !s.isConfirmed
+	if isNew {
 		s.isConfirmed = true
+	}
+	m.mu.Unlock()
+	if isNew {
+		m.logger.Warn("store method failed", "partition", topology.PartitionID(partition), "error", err)
 	}
 }
 
 func (m *callMonitor) extendStreakLocked(key replicaMethod, err error) *streak {
 	now, s := time.Now(), m.streaks[key]
 	if s == nil || now.Sub(s.last) > failureMemory {
-		if m.streaks == nil {
-			m.streaks = make(map[replicaMethod]*streak)
-		}
 		s = &streak{first: now}
 		m.streaks[key] = s
 	}
@@ -142,7 +151,7 @@ func (m *callMonitor) wasActiveSince(since time.Time) bool {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	for c := range m.running {
-		if c.method != methodApply && c.silence(since) < 0 {
+		if c.method != methodApply && c.lastActivity().After(since) {
 			return true
 		}
 	}
@@ -168,7 +177,7 @@ func (m *callMonitor) faults(now time.Time) (faults []fault) {
 		if c.method == methodApply {
 			limit = applyHangTimeout
 		}
-		if c.silence(now) < limit {
+		if now.Sub(c.lastActivity()) < limit {
 			continue
 		}
 		for _, index := range c.partitions {

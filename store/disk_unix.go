@@ -10,6 +10,8 @@ func diskSpace(dir string) (free, total uint64, ok bool) {
 	if unix.Statfs(dir, &stat) != nil {
 		return 0, 0, false
 	}
-	blockBytes := uint64(stat.Bsize)                                                //#nosec G115 -- a size is positive
-	return uint64(max(stat.Bavail, 0)) * blockBytes, stat.Blocks * blockBytes, true //nolint:unconvert // FreeBSD needs it.
+	blockBytes := uint64(stat.Bsize) //#nosec G115 -- a size is positive
+
+	available := uint64(max(stat.Bavail, 0)) //nolint:unconvert // It is signed on FreeBSD.
+	return available * blockBytes, stat.Blocks * blockBytes, true
 }

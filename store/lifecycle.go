@@ -39,7 +39,8 @@ func (s *Store) open(start uint64, isVolatile bool, recordLoss func() error) (er
 	if err := os.MkdirAll(s.tempDir, 0o700); err != nil {
 		return err
 	}
-	for protocol, handle := range map[string]streamHandler{changesProtocol: s.receiveChanges, copyProtocol: s.serveCopy} {
+	handlers := map[string]streamHandler{changesProtocol: s.receiveChanges, copyProtocol: s.serveCopy}
+	for protocol, handle := range handlers {
 		listener, err := s.host.ListenStream(protocol) // The node closes it.
 		if err != nil {
 			return err

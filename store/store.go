@@ -115,7 +115,7 @@ type Store struct {
 	goroutines sync.WaitGroup
 
 	links     links
-	calls     callMonitor
+	calls     *callMonitor
 	bookmarks *bookmarkKeeper // nil unless the backend is a Bookmarker
 	counters  counters
 	// hasChanged says that the backend may have changed since its bookmark did.
@@ -149,6 +149,7 @@ func New(node *clusterkit.ClusterKit, backend Backend, options Options) (*Store,
 	s := &Store{
 		node: node, host: host, backend: backend, logger: host.Logger(),
 		tempDir:    cmp.Or(options.TempDir, host.DataDir()),
+		calls:      newCallMonitor(host.Logger()),
 		queued:     make(chan struct{}, 1),
 		partitions: make(map[int]*partition),
 		history:    history{maxBytes: cmp.Or(options.HistoryBytes, defaultHistoryBytes)},

@@ -4,12 +4,15 @@ package snippets
 import (
 	"context"
 	"errors"
+	"io"
 	"log"
+	"strconv"
 	"testing"
 	"time"
 
 	"github.com/skshohagmiah/clusterkit"
 	"github.com/skshohagmiah/clusterkit/clustertest"
+	"github.com/skshohagmiah/clusterkit/store"
 )
 
 var (
@@ -19,7 +22,12 @@ var (
 	copyPartitionData func(partitionID string, from *clusterkit.Node)
 	storeLocally      func(key, value string)
 	httpPost          func(to *clusterkit.Node, key, value string) error
-	store             interface {
+	replicated        *store.Store
+	backend           interface {
+		store.Backend
+		Count(ctx context.Context, partition int, key string) (int, error)
+	}
+	local interface {
 		CopyFrom(ctx context.Context, primary clusterkit.Node, partition int, version uint64) error
 		Delete(partition int) error
 		Put(token clusterkit.FencingToken, key, value string) (change []byte, err error)

@@ -1,0 +1,432 @@
+package store_test
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"maps"
+	"slices"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/skshohagmiah/clusterkit"
+	"github.com/skshohagmiah/clusterkit/clustertest"
+	"github.com/skshohagmiah/clusterkit/internal/testutil/bubble"
+	"github.com/skshohagmiah/clusterkit/store"
+	"github.com/skshohagmiah/clusterkit/topology"
+)
+
+var errBroken = errors.New("the database is broken")
+
+// contents is what a database holds. An empty value deletes its key.
+type contents struct {
+	rows     map[int]map[string]string
+	bookmark string
+}
+
+func (c contents) clone() contents {
+	clone := contents{rows: make(map[int]map[string]string), bookmark: c.bookmark}
+	for partition, rows := range c.rows {
+		clone.rows[partition] = maps.Clone(rows)
+	}
+	return clone
+}
+
+// interceptor runs before a method, and can make it fail, panic or wait. Only Apply has changes.
+type interceptor func(ctx context.Context, method string, partition int, changes []store.Change) error
+
+// database outlives the processes of its node.
+type database struct {
+	intercept atomic.Pointer[interceptor]
+	loads     atomic.Int64
+
+	mu sync.Mutex
+	contents
+}
+
+func (d *database) before(ctx context.Context, method string, partition int, changes []store.Change) error {
+	if intercept := d.intercept.Load(); intercept != nil {
+		return (*intercept)(ctx, method, partition, changes)
+	}
+	return nil
+}
+
+func (d *database) setInterceptor(f interceptor) { d.intercept.Store(&f) }
+func (d *database) repair()                      { d.intercept.Store(nil) }
+
+func (d *database) dump() contents {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	return d.clone()
+}
+
+func (d *database) restore(c contents) {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	d.contents = c.clone()
+}
+
+func (d *database) get(partition int, key string) string {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	return d.rows[partition][key]
+}
+
+func (d *database) Apply(ctx context.Context, changes []store.Change) error {
+	if err := d.before(ctx, "Apply", -1, changes); err != nil {
+		return err
+	}
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	for _, c := range changes {
+		d.setLocked(c.Partition, c.Key, string(c.Data))
+	}
+	return nil
+}
+
+func (d *database) setLocked(partition int, key, value string) {
+	if d.rows[partition] == nil {
+		d.rows[partition] = make(map[string]string)
+	}
+	if d.rows[partition][key] = value; value == "" {
+		delete(d.rows[partition], key)
+	}
+}
+
+func (d *database) Save(ctx context.Context, partition int, to io.Writer) error {
+	if err := json.NewEncoder(to).Encode(d.dump().rows[partition]); err != nil {
+		return err
+	}
+	return d.before(ctx, "Save", partition, nil) // The changes of a pause here are not in the copy.
+}
+
+// Load is as careless as the contract allows.
+func (d *database) Load(ctx context.Context, partition int, from io.Reader) error {
+	if err := d.before(ctx, "Load", partition, nil); err != nil {
+		return err
+	}
+	d.loads.Add(1)
+	var rows map[string]string
+	_ = json.NewDecoder(from).Decode(&rows)
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	d.rows[partition] = rows
+	return nil
+}
+
+func (d *database) Drop(ctx context.Context, partition int) error {
+	if err := d.before(ctx, "Drop", partition, nil); err != nil {
+		return err
+	}
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	delete(d.rows, partition)
+	return nil
+}
+
+func (d *database) Split(ctx context.Context, s clusterkit.Split) error {
+	if err := d.before(ctx, "Split", s.From, nil); err != nil {
+		return err
+	}
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	for key, value := range d.rows[s.From] {
+		if s.Moves(key) {
+			d.setLocked(s.Into, key, value)
+			delete(d.rows[s.From], key)
+		}
+	}
+	return nil
+}
+
+func (d *database) Bookmark(ctx context.Context) (string, error) {
+	if err := d.before(ctx, "Bookmark", -1, nil); err != nil {
+		return "", err
+	}
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	return d.bookmark, nil
+}
+
+func (d *database) SwapBookmark(ctx context.Context, old, next string) error {
+	if err := d.before(ctx, "SwapBookmark", -1, nil); err != nil {
+		return err
+	}
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	if d.bookmark == old {
+		d.bookmark = next
+	}
+	return nil
+}
+
+// setup says how a lab differs from three durable nodes with all optional methods.
+type setup struct {
+	nodes           int
+	onlyFourMethods bool
+	isVolatile      bool
+	options         store.Options
+	// beforeStart may use a node after store.New.
+	beforeStart func(*clusterkit.ClusterKit)
+}
+
+// lab is a cluster in virtual time. It remembers the acknowledged writes, and checks all replicas at the end.
+type lab struct {
+	*clustertest.Cluster[*store.Store]
+	t         *testing.T
+	databases [5]database
+
+	mu     sync.Mutex
+	values map[string]string // only of the keys whose last write was acknowledged
+	failed int
+}
+
+func run(t *testing.T, s setup, test func(t *testing.T, l *lab)) {
+	t.Parallel()
+	bubble.Test(t, func(t *testing.T) {
+		l := &lab{t: t, values: make(map[string]string)}
+		for i := range l.databases {
+			l.databases[i].restore(contents{})
+		}
+		var options []clustertest.Option
+		if s.isVolatile {
+			options = append(options, clustertest.Volatile)
+		}
+		l.Cluster = clustertest.NewCluster(t, max(s.nodes, 3), func(node *clusterkit.ClusterKit) *store.Store {
+			var backend store.Backend = &l.databases[indexOf(node.GetMyNodeID())]
+			if s.onlyFourMethods {
+				backend = struct{ store.Backend }{backend}
+			}
+			replicated, err := store.New(node, backend, s.options)
+			if err != nil {
+				t.Error(err)
+			}
+			if s.beforeStart != nil {
+				s.beforeStart(node)
+			}
+			return replicated
+		}, options...)
+		time.Sleep(time.Minute + time.Second) // A new cluster takes shortcuts.
+		for i := range l.databases {
+			l.databases[i].loads.Store(0)
+		}
+		test(t, l)
+		l.awaitHealth()
+		l.checkReplicas()
+	})
+}
+
+func indexOf(nodeID string) int { return int(nodeID[len(nodeID)-1] - '0') }
+
+// latest returns the newest topology of a running node.
+func (l *lab) latest() (newest *clusterkit.Topology) {
+	for _, i := range l.Running() {
+		if t := l.Node(i).Snapshot(); newest == nil || t.Version > newest.Version {
+			newest = t
+		}
+	}
+	return newest
+}
+
+func (l *lab) partitionOf(key string) int {
+	p, err := l.Node(l.Running()[0]).GetPartition(key)
+	if err != nil {
+		l.t.Fatal(err)
+	}
+	return p.Index
+}
+
+// keyIn returns a key of a partition that begins with prefix.
+func (l *lab) keyIn(partition int, prefix string) string {
+	for i := 0; ; i++ {
+		if key := fmt.Sprint(prefix, i); l.partitionOf(key) == partition {
+			return key
+		}
+	}
+}
+
+// roles returns the primary and a follower of a partition.
+func (l *lab) roles(partition int) (primary, follower int) {
+	p := l.latest().Partitions[partition]
+	i := slices.IndexFunc(p.Replicas, func(r topology.Replica) bool { return r.Node != p.Primary })
+	return indexOf(p.Primary), indexOf(p.Replicas[i].Node)
+}
+
+// write tries the running nodes until one is the primary.
+func (l *lab) write(key, value string) error {
+	ctx, cancel := context.WithTimeout(l.t.Context(), 3*time.Second)
+	defer cancel()
+	isRedirect := func(err error) bool {
+		return errors.Is(err, clusterkit.ErrNotPrimary) || errors.Is(err, clusterkit.ErrNotReady) ||
+			errors.Is(err, clusterkit.ErrStopped)
+	}
+	var err error
+	for attempt := 0; attempt == 0 || (isRedirect(err) && pause(ctx, time.Millisecond) == nil); attempt++ {
+		for _, i := range l.Running() {
+			if err = l.App(i).Write(ctx, key, []byte(value)); !isRedirect(err) {
+				break
+			}
+		}
+	}
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if l.values[key] = value; err != nil {
+		delete(l.values, key)
+		l.failed++
+		l.t.Logf("write %s: %v", key, err)
+	}
+	return err
+}
+
+func (l *lab) mustWrite(key, value string) {
+	l.t.Helper()
+	if err := l.write(key, value); err != nil {
+		l.t.Fatalf("write %s: %v", key, err)
+	}
+}
+
+// insist repeats a write until it succeeds.
+func (l *lab) insist(key, value string, timeout time.Duration) {
+	l.t.Helper()
+	l.await("a write succeeds", timeout, func() bool { return l.write(key, value) == nil })
+}
+
+// fill writes a key in each partition.
+func (l *lab) fill(prefix string) {
+	l.t.Helper()
+	for partition := range l.latest().Partitions {
+		l.mustWrite(l.keyIn(partition, prefix), "value")
+	}
+}
+
+// underLoad calls f while writers create, overwrite and delete keys. It returns the number of failed writes.
+func (l *lab) underLoad(writers int, pause time.Duration, valueBytes int, f func()) (failed int) {
+	ctx, stop := context.WithCancel(l.t.Context())
+	var running sync.WaitGroup
+	failedBefore, name := l.failed, time.Now().UnixNano()
+	for writer := range writers {
+		running.Go(func() {
+			for n := 0; ctx.Err() == nil; n++ {
+				key, value := fmt.Sprint(name, "-", writer, "-", n/2), fmt.Sprint(n, strings.Repeat("v", valueBytes))
+				if n%6 == 5 {
+					value = ""
+				}
+				_ = l.write(key, value) // It counts the failures.
+				time.Sleep(pause)
+			}
+		})
+	}
+	func() {
+		defer running.Wait()
+		defer stop()
+		f()
+	}()
+	return l.failed - failedBefore
+}
+
+func (l *lab) await(what string, timeout time.Duration, condition func() bool) {
+	l.t.Helper()
+	for deadline := time.Now().Add(timeout); !condition(); time.Sleep(20 * time.Millisecond) {
+		if time.Now().After(deadline) {
+			l.t.Fatalf("after %v, still waiting until %s; health: %+v", timeout, what, l.Node(l.Running()[0]).Health())
+		}
+	}
+}
+
+func (l *lab) awaitHealth() {
+	l.t.Helper()
+	l.await("all replicas are in sync", 20*time.Minute, func() bool {
+		return !slices.ContainsFunc(l.latest().Partitions, func(p *clusterkit.Partition) bool {
+			return p.InSync() < 3 || p.Move != nil
+		})
+	})
+	l.WaitHealthy()
+}
+
+// awaitProblem waits until health, on another node, names a node and a text.
+func (l *lab) awaitProblem(node int, text string) {
+	l.t.Helper()
+	l.await("health names "+text, time.Minute, func() bool {
+		return slices.ContainsFunc(l.Node((node+1)%3).Health().Problems, func(p topology.Problem) bool {
+			return strings.Contains(p.Message, text) && strings.Contains(p.Message, fmt.Sprint("node-", node))
+		})
+	})
+}
+
+func (l *lab) isInSync(partition, node int) bool {
+	r := l.latest().Partitions[partition].Replica(fmt.Sprint("node-", node))
+	return r != nil && r.State == clusterkit.ReplicaInSync
+}
+
+func (l *lab) stop(nodes ...int) {
+	l.t.Helper()
+	if err := l.Stop(nodes...); err != nil {
+		l.t.Fatal(err)
+	}
+}
+
+func (l *lab) start(nodes ...int) {
+	l.t.Helper()
+	if err := l.Start(nodes...); err != nil {
+		l.t.Fatal(err)
+	}
+}
+
+func (l *lab) restartInTurn() {
+	for _, i := range l.Running() {
+		l.stop(i)
+		time.Sleep(time.Second)
+		l.start(i)
+		l.awaitHealth()
+	}
+}
+
+func (l *lab) loads() (total int64) {
+	for i := range l.databases {
+		total += l.databases[i].loads.Load()
+	}
+	return total
+}
+
+// checkReplicas fails the test if a replica lacks an acknowledged write, or has a key of another partition.
+func (l *lab) checkReplicas() {
+	l.t.Helper()
+	partitions := l.latest().Partitions
+	for key, want := range l.values {
+		p := partitions[l.partitionOf(key)]
+		for _, r := range p.Replicas {
+			if got := l.databases[indexOf(r.Node)].get(p.Index, key); got != want {
+				l.t.Fatalf("%s has %.20q for %s in %s, want %.20q", r.Node, got, key, p.ID, want)
+			}
+		}
+	}
+	for _, i := range l.Running() {
+		for partition, rows := range l.databases[i].dump().rows {
+			for key := range rows {
+				if l.partitionOf(key) != partition {
+					l.t.Fatalf("node-%d has %s in partition-%d, to which it does not belong", i, key, partition)
+				}
+			}
+		}
+	}
+}
+
+// hasPartition reports whether an intercepted call concerns a partition.
+func hasPartition(want, partition int, changes []store.Change) bool {
+	return partition == want || slices.ContainsFunc(changes, func(c store.Change) bool { return c.Partition == want })
+}
+
+// pause waits for d, unless ctx ends first.
+func pause(ctx context.Context, d time.Duration) error {
+	select {
+	case <-time.After(d):
+		return nil
+	case <-ctx.Done():
+		return ctx.Err()
+	}
+}

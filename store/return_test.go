@@ -1,0 +1,256 @@
+package store_test
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/skshohagmiah/clusterkit"
+	"github.com/skshohagmiah/clusterkit/store"
+	"github.com/skshohagmiah/clusterkit/topology"
+)
+
+func TestReturn_ARollingRestartCopiesNothing(t *testing.T) {
+	run(t, setup{}, func(t *testing.T, l *lab) {
+		l.restartInTurn() // before any write
+		if failed := l.underLoad(8, 20*time.Millisecond, 0, l.restartInTurn); failed > 0 {
+			t.Errorf("%d writes have failed", failed)
+		}
+		l.restartInTurn() // without load
+		if l.loads() > 0 {
+			t.Errorf("the restarts have copied %d partitions", l.loads())
+		}
+	})
+}
+
+func TestReturn_CatchesUpOrCopies(t *testing.T) {
+	stop := func(l *lab) { l.stop(1) }
+	start := func(l *lab) { l.start(1) }
+	recordPath := func(l *lab) string { return filepath.Join(l.DataDir(1), "store.json") }
+	reportsLoss := func(node *clusterkit.ClusterKit) {
+		if err := node.ReportDataLoss(context.Background()); err != nil {
+			panic(err)
+		}
+	}
+	for name, test := range map[string]struct {
+		setup
+		leave, comeBack func(*lab)
+		copies          int64
+	}{
+		"clean stop": {leave: stop, comeBack: start},
+		"short cut":  {leave: func(l *lab) { l.Partition(1); time.Sleep(5 * time.Second) }, comeBack: (*lab).heal},
+		"crash":      {leave: func(l *lab) { l.Kill(1) }, comeBack: start, copies: 6},
+		"long absence": {
+			setup: setup{options: store.Options{HistoryBytes: 400}}, leave: stop, comeBack: start, copies: 6,
+		},
+		"no bookmark": {setup: setup{onlyFourMethods: true}, leave: stop, comeBack: start, copies: 6},
+		"volatile":    {setup: setup{isVolatile: true}, leave: stop, comeBack: start, copies: 6},
+		"loss reported before the start": {
+			setup: setup{beforeStart: reportsLoss}, leave: stop, comeBack: start, copies: 6,
+		},
+		"loss reported while running": {leave: func(*lab) {}, copies: 6, comeBack: func(l *lab) {
+			reportsLoss(l.Node(1))
+		}},
+		"emptied while stopped": {leave: stop, copies: 6, comeBack: func(l *lab) {
+			l.databases[1].restore(contents{})
+			l.start(1)
+		}},
+		"database of another node": {leave: stop, copies: 6, comeBack: func(l *lab) {
+			l.databases[1].restore(l.databases[2].dump())
+			l.start(1)
+		}},
+		"positions of an earlier stop": {comeBack: start, copies: 6, leave: func(l *lab) {
+			l.stop(1)
+			old, err := os.ReadFile(recordPath(l))
+			l.start(1)
+			l.Kill(1)
+			if err := errors.Join(err, os.WriteFile(recordPath(l), old, 0o600)); err != nil {
+				l.t.Fatal(err)
+			}
+		}},
+	} {
+		t.Run(name, func(t *testing.T) {
+			run(t, test.setup, func(t *testing.T, l *lab) {
+				l.fill("before")
+				l.fill("deleted")
+				test.leave(l)
+				for partition := range 6 {
+					l.insist(l.keyIn(partition, "deleted"), "", time.Minute)
+				}
+				l.fill("meanwhile")
+				l.fill("later")
+				test.comeBack(l)
+				if l.awaitHealth(); l.loads() != test.copies {
+					t.Errorf("the node has copied %d partitions, want %d", l.loads(), test.copies)
+				}
+			})
+		})
+	}
+}
+
+func (l *lab) heal() { l.Heal() }
+
+func TestReturn_AChangeThatThePrimaryLacksIsUndone(t *testing.T) {
+	run(t, setup{}, func(t *testing.T, l *lab) {
+		l.fill("before")
+		primary, _ := l.roles(0)
+		key := l.keyIn(0, "failed")
+		l.databases[primary].setInterceptor(func(ctx context.Context, method string, _ int, _ []store.Change) error {
+			if method == "Apply" {
+				l.databases[primary].repair()
+				l.Partition(primary)
+				return pause(ctx, 5*time.Second)
+			}
+			return nil
+		})
+		if err := l.App(primary).Write(t.Context(), key, []byte("late")); !errors.Is(err, clusterkit.ErrUnknown) {
+			t.Errorf("got %v, want ErrUnknown", err)
+		}
+		l.await("the change is stored", time.Minute, func() bool { return l.databases[primary].get(0, key) == "late" })
+		l.Heal()
+		l.values[key] = ""
+		if l.awaitHealth(); l.loads() != 1 {
+			t.Errorf("the node has copied %d partitions, want 1", l.loads())
+		}
+	})
+}
+
+func TestReturn_AnOldDumpNeverWins(t *testing.T) {
+	stopInTurn := func(l *lab) {
+		for i := range 3 {
+			l.stop(i)
+		}
+	}
+	crash := func(l *lab) { l.Kill(0, 1, 2) }
+	for name, test := range map[string]struct {
+		stopAll       func(*lab)
+		restored      int
+		needsOperator bool
+	}{
+		"first to stop":  {stopAll: stopInTurn, restored: 0},
+		"second to stop": {stopAll: stopInTurn, restored: 1},
+		"last to stop":   {stopAll: stopInTurn, restored: 2, needsOperator: true}, // It had the only in-sync replicas.
+		"power failure":  {stopAll: crash, restored: 0},
+	} {
+		t.Run(name, func(t *testing.T) {
+			run(t, setup{}, func(t *testing.T, l *lab) {
+				l.fill("before")
+				dump := l.databases[test.restored].dump()
+				l.fill("after")
+				time.Sleep(time.Second)
+				test.stopAll(l)
+				l.databases[test.restored].restore(dump)
+				l.start(test.restored, (test.restored+1)%3)
+				time.Sleep(10 * time.Second)
+				l.start((test.restored + 2) % 3)
+				if test.needsOperator {
+					l.await("it asks", time.Minute, func() bool { return l.Node(0).Health().Has(topology.ProblemOffline) })
+					if err := l.Node(0).Admin().PromoteReplica(t.Context(), "node-1"); err != nil {
+						t.Fatal(err)
+					}
+				}
+			})
+		})
+	}
+}
+
+func TestBookmark_RevealsADatabaseThatIsReplacedWhileItsNodeRuns(t *testing.T) {
+	for _, isEmptied := range []bool{true, false} {
+		t.Run(fmt.Sprint("emptied=", isEmptied), func(t *testing.T) {
+			run(t, setup{}, func(t *testing.T, l *lab) {
+				var replacement contents
+				if l.fill("before"); !isEmptied {
+					replacement = l.databases[1].dump()
+				}
+				l.underLoad(4, 20*time.Millisecond, 0, func() {
+					time.Sleep(time.Second)
+					l.databases[1].restore(replacement)
+					l.await("it has copied", time.Minute, func() bool { return l.loads() >= 6 })
+				})
+			})
+		})
+	}
+}
+
+func TestBookmark_KeepsAnEmptiedPrimaryFromBeingCopied(t *testing.T) {
+	run(t, setup{}, func(t *testing.T, l *lab) {
+		l.fill("key")
+		primary, learner := l.roles(0)
+		epoch := l.latest().Partitions[0].Epoch
+		l.databases[primary].setInterceptor(func(_ context.Context, method string, p int, _ []store.Change) error {
+			if method == "Save" && p == 0 { // The output could be incomplete, and no probe has noticed yet.
+				l.databases[primary].repair()
+				l.databases[primary].restore(contents{})
+			}
+			return nil
+		})
+		l.databases[learner].setInterceptor(func(_ context.Context, method string, p int, _ []store.Change) error {
+			if method == "Load" && p == 0 && l.latest().Partitions[0].Epoch == epoch {
+				t.Error("the learner loads the output of the emptied database")
+			}
+			return nil
+		})
+		l.Kill(learner)
+		l.start(learner)
+	})
+}
+
+func TestBookmark_ReportsADatabaseThatIsDown(t *testing.T) {
+	for name, fault := range faults {
+		t.Run(name, func(t *testing.T) {
+			run(t, setup{}, func(t *testing.T, l *lab) {
+				l.fill("before")
+				repaired, repair := context.WithCancel(t.Context())
+				defer repair()
+				l.databases[1].setInterceptor(func(context.Context, string, int, []store.Change) error {
+					return fault(repaired.Done())
+				})
+				l.await("it is reported", 7*time.Second, func() bool {
+					return l.latest().Node("node-1").Impairment == clusterkit.ImpairmentStoreDown
+				})
+				for partition := range 6 {
+					l.insist(l.keyIn(partition, "key"), "value", time.Second)
+				}
+				l.databases[1].repair()
+				repair()
+				if l.awaitHealth(); l.loads() > 0 {
+					t.Errorf("the node has copied %d partitions", l.loads())
+				}
+			})
+		})
+	}
+}
+
+func TestStart_FailsWithAClearError(t *testing.T) {
+	run(t, setup{}, func(t *testing.T, l *lab) {
+		l.fill("key")
+		l.stop(1)
+		expect := func(want string) {
+			t.Helper()
+			if err := l.Start(1); err == nil || !strings.Contains(err.Error(), want) {
+				t.Errorf("got %v, want %q", err, want)
+			}
+		}
+		l.databases[1].setInterceptor(func(context.Context, string, int, []store.Change) error { return errBroken })
+		expect(errBroken.Error())
+		l.databases[1].repair()
+
+		path := filepath.Join(l.DataDir(1), "store.json")
+		record, _ := os.ReadFile(path)
+		for content, want := range map[string]string{"{": "is damaged", `{"Format":2}`: "has format 2"} {
+			if err := os.WriteFile(path, []byte(content), 0o600); err != nil {
+				t.Fatal(err)
+			}
+			expect(want)
+		}
+		if err := os.WriteFile(path, record, 0o600); err != nil {
+			t.Fatal(err)
+		}
+		l.start(1)
+	})
+}
