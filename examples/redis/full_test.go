@@ -49,6 +49,7 @@ func (d *deployment) readAndDelete(ctx context.Context, t *testing.T, first, end
 
 // refusesValues checks that a put fails without an effect, and that the error names the node.
 func (d *deployment) refusesValues(ctx context.Context, t *testing.T, node string) {
+	d.waitFullReported(ctx, t, true)
 	must(t, cluster.Poll(ctx, "the refusal", func() error {
 		_, err := d.try(ctx, http.MethodPut, "refused", "blue")
 		if err == nil {
@@ -60,7 +61,6 @@ func (d *deployment) refusesValues(ctx context.Context, t *testing.T, node strin
 		return err
 	}))
 	must(t, d.verify(ctx, "refused", ""))
-	d.waitFullReported(ctx, t, true)
 }
 
 // waitFullReported waits until the cluster's health names a full node, or until it names none.

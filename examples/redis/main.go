@@ -4,36 +4,47 @@ package main
 import (
 	"cmp"
 	"context"
+	"errors"
 	"io"
 	"log"
 	"net/http"
 	"os"
 	"os/signal"
+	"strings"
 	"syscall"
 	"time"
 
 	"github.com/skshohagmiah/clusterkit"
+	"github.com/skshohagmiah/clusterkit/store"
 )
 
-// maxValueBytes keeps the pages of a copy small.
-const maxValueBytes = 64 << 10
+const (
+	maxValueBytes = 64 << 10 // keeps the pages of a copy small
+	valueMark     = "="      // precedes each value, so that an empty one differs from a delete
+)
+
+// service handles the requests of clients on the primary of their key.
+type service struct {
+	ck    *clusterkit.ClusterKit
+	redis *backend
+	store *store.Store
+}
 
 func main() {
 	options, err := clusterkit.OptionsFromEnv()
 	if err != nil {
 		log.Fatal(err)
 	}
-	options.Services = map[string]string{"redis": os.Getenv("REDIS_ADDR")}
-	options.StoreUsesWrite = true
 	ck, err := clusterkit.NewClusterKit(options)
 	if err != nil {
 		log.Fatal(err)
 	}
-	s, err := newStore(ck, options.Services)
+	s := &service{ck: ck, redis: newBackend(ck.GetMyNodeID(), os.Getenv("REDIS_ADDR"))}
+	s.store, err = store.New(ck, s.redis, store.Options{})
 	if err != nil {
 		log.Fatal(err)
 	}
-	go s.watch(context.Background())
+	go s.reportFull(context.Background())
 
 	mux := http.NewServeMux()
 	mux.Handle("GET /{key}", ck.Route("get", keyOf, http.HandlerFunc(s.get)))
@@ -50,8 +61,13 @@ func main() {
 
 func keyOf(r *http.Request) string { return r.PathValue("key") }
 
-func (s *store) get(w http.ResponseWriter, r *http.Request) {
-	value, found, err := s.read(r.Context(), keyOf(r))
+func (s *service) get(w http.ResponseWriter, r *http.Request) {
+	var data string
+	err := s.store.Read(r.Context(), keyOf(r), func(partition int) (err error) {
+		data, err = s.redis.read(r.Context(), partition, keyOf(r))
+		return err
+	})
+	value, found := strings.CutPrefix(data, valueMark)
 	switch {
 	case err != nil:
 		http.Error(w, err.Error(), http.StatusServiceUnavailable)
@@ -64,28 +80,24 @@ func (s *store) get(w http.ResponseWriter, r *http.Request) {
 }
 
 // put and delete report a failed write with 502, because a route's 503 promises that nothing was done.
-func (s *store) put(w http.ResponseWriter, r *http.Request) {
+func (s *service) put(w http.ResponseWriter, r *http.Request) {
 	value, err := io.ReadAll(http.MaxBytesReader(w, r.Body, maxValueBytes))
 	if err != nil {
 		http.Error(w, err.Error(), http.StatusBadRequest)
 		return
 	}
-	partition, err := s.ck.GetPartition(keyOf(r))
-	if err != nil {
-		http.Error(w, err.Error(), http.StatusServiceUnavailable)
-		return
-	}
-	if err := s.checkRoom(r.Context(), partition); err != nil {
+	err = s.store.Update(r.Context(), keyOf(r), func(ctx context.Context, partition int) ([]byte, error) {
+		return append([]byte(valueMark), value...), s.checkRoom(ctx, partition)
+	})
+	if errors.Is(err, errFull) {
 		http.Error(w, err.Error(), http.StatusInsufficientStorage)
-		return
-	}
-	if err := s.write(r.Context(), keyOf(r), valueMark+string(value)); err != nil {
+	} else if err != nil {
 		http.Error(w, err.Error(), http.StatusBadGateway)
 	}
 }
 
-func (s *store) delete(w http.ResponseWriter, r *http.Request) {
-	if err := s.write(r.Context(), keyOf(r), tombstone); err != nil {
+func (s *service) delete(w http.ResponseWriter, r *http.Request) {
+	if err := s.store.Write(r.Context(), keyOf(r), nil); err != nil {
 		http.Error(w, err.Error(), http.StatusBadGateway)
 	}
 }

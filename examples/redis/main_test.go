@@ -132,6 +132,10 @@ func TestRedis_SurvivesOneFailureAtATime(t *testing.T) {
 	d.servers["node-2"].restart(t)
 	settle()
 
+	t.Log("Flushing the Redis of node-4.")
+	must(t, d.servers["node-4"].FlushAll(ctx).Err())
+	settle()
+
 	t.Log("Killing the Redis of node-3. The roles move, and it later restarts from an old snapshot.")
 	must(t, d.servers["node-3"].process.Kill())
 	must(t, d.Wait(ctx, "the roles to move", func(v cluster.Views) bool { return v.Replaced(d.Node("node-3")) }))
@@ -154,7 +158,7 @@ func TestRedis_SurvivesOneFailureAtATime(t *testing.T) {
 	t.Log("  The same check now finds lost writes and deleted keys, as it should.")
 }
 
-// These scripts roll the records back, and leave the marker in place.
+// These scripts roll the records back, and leave the bookmark in place.
 const (
 	saveOldRecords = `
 for _, key in ipairs(redis.call('KEYS', 'node-*:partition-*')) do redis.call('COPY', key, 'old:' .. key) end
@@ -163,6 +167,22 @@ return 0`
 for _, key in ipairs(redis.call('KEYS', 'old:*')) do redis.call('RENAME', key, key:sub(#'old:' + 1)) end
 return 0`
 )
+
+func TestRedis_SplitsUnderLoad(t *testing.T) {
+	t.Parallel()
+	ctx, d := deploy(t)
+	ctx, l := startLoad(ctx, t, d)
+	must(t, l.progress(ctx))
+	must(t, d.WaitRecovered(ctx))
+	before, err := d.Topology(ctx)
+	must(t, err)
+	must(t, d.Post(ctx, "/partitions/split", map[string]int{"count": 2 * len(cluster.Holders(before))}))
+	must(t, l.progress(ctx))
+	must(t, d.WaitRecovered(ctx))
+	l.stop()
+	must(t, l.verifyAll(ctx))
+	must(t, cluster.Poll(ctx, "equal replicas", func() error { return d.compareReplicas(ctx) }))
+}
 
 func TestRedis_WritesLeaveAFailedServerAlone(t *testing.T) {
 	t.Parallel()

@@ -3,61 +3,76 @@
 package main
 
 import (
+	"bytes"
+	"context"
 	"fmt"
+	"io"
 	"maps"
+	"net"
+	"strings"
 	"testing"
 
 	"github.com/redis/go-redis/v9"
 
 	"github.com/skshohagmiah/clusterkit"
+	"github.com/skshohagmiah/clusterkit/store"
 )
 
-const (
-	testPartition = "partition-0"
-	testEpoch     = 1 << 60 // too large for a number in Lua
-)
+// manyKeys makes several pages. Redis returns a hash of up to 512 small fields in one.
+const manyKeys = 600
 
-// fixture is a store without a cluster. Its server is adopted, and promoted in testEpoch.
+// fixture is a backend without a cluster. Its server has the bookmark "first".
 type fixture struct {
-	store
+	*backend
 	t      *testing.T
 	server *server
 }
 
 func newFixture(t *testing.T) *fixture {
-	f := &fixture{t: t, server: startServer(t)}
-	f.self = clusterkit.Node{ID: "node", Services: map[string]string{"redis": f.server.Options().Addr}}
-	f.run("adopt", 0)
-	f.run("promote", testEpoch, digits(1))
+	server := startServer(t)
+	f := &fixture{newBackend("node", server.Options().Addr), t, server}
+	t.Cleanup(func() { _ = f.client.Close() })
+	must(t, f.SwapBookmark(t.Context(), "", "first"))
 	return f
 }
 
-func (f *fixture) run(operation string, epoch uint64, args ...any) any {
-	f.t.Helper()
-	result, err := f.call(f.t.Context(), f.self, operation, testPartition, epoch, args...).Result()
-	must(f.t, err)
-	return result
-}
+func change(key, data string) []store.Change { return []store.Change{{Key: key, Data: []byte(data)}} }
 
-func (f *fixture) refuses(code, operation string, args ...any) {
-	f.t.Helper()
-	err := f.call(f.t.Context(), f.self, operation, testPartition, testEpoch, args...).Err()
-	if !redis.HasErrorPrefix(err, code) {
-		f.t.Errorf("%s: got the error %v, want %s", operation, err, code)
+// fill stores manyKeys in partition 0, and returns them. The values are not valid UTF-8.
+func (f *fixture) fill() map[string]string {
+	records := map[string]string{}
+	for i := range manyKeys {
+		key, data := fmt.Sprint(i), fmt.Sprint("=\xff", i)
+		must(f.t, f.Apply(f.t.Context(), change(key, data)))
+		records[key] = data
 	}
-}
-
-func (f *fixture) records() map[string]string {
-	records, err := f.server.HGetAll(f.t.Context(), "node:"+testPartition).Result()
-	must(f.t, err)
 	return records
 }
 
-func testRecord(sequence uint64, content string) string {
-	return digits(testEpoch) + digits(sequence) + content
+func (f *fixture) wantRecords(partition int, want map[string]string) {
+	f.t.Helper()
+	got, err := f.server.HGetAll(f.t.Context(), fmt.Sprint("node:partition-", partition)).Result()
+	must(f.t, err)
+	if !maps.Equal(got, want) {
+		f.t.Errorf("partition %d has %q, want %q", partition, got, want)
+	}
 }
 
-func TestScript_RefusesAServerThatHasLostData(t *testing.T) {
+func (f *fixture) wantBookmark(want string) {
+	f.t.Helper()
+	if got, err := f.Bookmark(f.t.Context()); got != want || err != nil {
+		f.t.Errorf("got the bookmark %q and the error %v, want %q", got, err, want)
+	}
+}
+
+func wantRefusal(t *testing.T, code string, err error) {
+	t.Helper()
+	if !redis.HasErrorPrefix(err, code) {
+		t.Errorf("got the error %v, want %s", err, code)
+	}
+}
+
+func TestBackend_RefusesAServerThatHasLostData(t *testing.T) {
 	for name, lose := range map[string]func(*testing.T, *server){
 		"empty":   func(t *testing.T, s *server) { s.restart(t) },
 		"flushed": func(t *testing.T, s *server) { must(t, s.FlushAll(t.Context()).Err()) },
@@ -67,103 +82,119 @@ func TestScript_RefusesAServerThatHasLostData(t *testing.T) {
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
-			f := newFixture(t)
+			ctx, f := t.Context(), newFixture(t)
 			lose(t, f.server)
-			for _, operation := range []string{"check", "promote", "merge", "read", "scan"} {
-				f.refuses("LOST", operation)
-			}
-			f.run("adopt", 0)
-			f.refuses("NOTPRIMARY", "read", "color")
-			f.refuses("NOTPRIMARY", "scan", digits(1), "0") // This learner has not heard of the loss yet.
+			f.wantBookmark("")
+			must(t, f.SwapBookmark(ctx, "first", "second")) // The node has not noticed the loss yet.
+
+			_, err := f.read(ctx, 0, "color")
+			wantRefusal(t, "LOST", err)
+			wantRefusal(t, "LOST", f.Apply(ctx, change("color", "=blue")))
+			wantRefusal(t, "LOST", f.Save(ctx, 0, io.Discard))
+			wantRefusal(t, "LOST", f.Load(ctx, 0, strings.NewReader("")))
+
+			must(t, f.SwapBookmark(ctx, "", "second"))
+			f.wantBookmark("second")
+			must(t, f.Apply(ctx, change("color", "=blue")))
 		})
 	}
 }
 
-func TestScript_FencesAFormerPrimary(t *testing.T) {
-	f := newFixture(t)
-	f.run("promote", testEpoch+1, digits(7))
-	if got := f.run("merge", testEpoch+1); got != digits(7) {
-		t.Errorf("the last copy has the version %v, want 7 for those from the former primary", got)
-	}
-	f.refuses("FENCED", "merge", "color", testRecord(1, "=blue"))
-}
-
-func TestScript_IsNoSourceAfterADrop(t *testing.T) {
-	f := newFixture(t)
-	f.run("merge", testEpoch, "color", testRecord(1, "=blue"))
-	f.run("drop", testEpoch)
-	f.refuses("NOTPRIMARY", "scan", digits(1), "0")
-	if records := f.records(); len(records) > 0 {
-		t.Errorf("the server still has %v", records)
-	}
-}
-
-func TestScript_RefusesAServerThatEvicts(t *testing.T) {
+func TestBackend_RefusesAServerThatEvicts(t *testing.T) {
 	f := newFixture(t)
 	must(t, f.server.ConfigSet(t.Context(), "maxmemory-policy", "allkeys-lru").Err())
-	f.refuses("EVICTS", "check")
+	_, err := f.Bookmark(t.Context())
+	wantRefusal(t, "EVICTS", err)
 }
 
-func TestScript_RunsOnAFullServer(t *testing.T) {
-	f := newFixture(t)
-	f.run("merge", testEpoch, "color", testRecord(1, "=blue"))
-	f.server.limitMemory(t, 1)
-	must(t, f.server.ScriptFlush(t.Context()).Err())
-
-	f.run("check", 0)
-	f.refuses("FULL", "room")
-	f.run("promote", testEpoch+1, digits(2))
-	f.refuses("FENCED", "merge", "color", testRecord(2, "=red"))
-	if got := f.run("read", testEpoch+1, "color"); got != "=blue" {
-		t.Errorf("read %q, want =blue", got)
-	}
-	f.run("scan", testEpoch+1, digits(3), "0")
-	f.run("merge", testEpoch+1, "color", testRecord(3, tombstone))
-	f.run("drop", testEpoch+1)
-	must(t, f.server.FlushAll(t.Context()).Err())
-	f.run("adopt", 0)
+// delayingConn holds back the requests that contain "=old", as a congested network might.
+type delayingConn struct {
+	net.Conn
+	delayed *bytes.Buffer
 }
 
-func TestCopyPartition_BringsEveryDeleteToAFullServer(t *testing.T) {
-	const keys = 300 // of each kind, which makes several pages
-	primary, learner := newFixture(t), newFixture(t)
-	want := map[string]string{}
-	for i := range keys {
-		deleted, added := fmt.Sprint("deleted-", i), fmt.Sprint("added-", i)
-		want[deleted] = testRecord(2, tombstone)
-		learner.run("merge", testEpoch, deleted, testRecord(1, "=blue"))
-		primary.run("merge", testEpoch, deleted, want[deleted], added, testRecord(3, "=red"))
+func (c delayingConn) Write(request []byte) (int, error) {
+	if bytes.Contains(request, []byte("=old")) {
+		return c.delayed.Write(request)
 	}
-	learner.server.limitMemory(t, 1)
+	return c.Conn.Write(request)
+}
 
-	err := learner.copyPartition(t.Context(), clusterkit.Transition{
-		PartitionID: testPartition, Epoch: testEpoch, Primary: &primary.self,
-	})
-	if !redis.HasErrorPrefix(err, "FULL") {
-		t.Errorf("got %v, want FULL for a copy that lacks values", err)
-	}
-	if got := learner.records(); !maps.Equal(got, want) {
-		t.Errorf("the learner has %v, want only the tombstones", got)
+// delayingHook makes a client use delayingConn.
+type delayingHook struct{ delayed bytes.Buffer }
+
+func (h *delayingHook) DialHook(dial redis.DialHook) redis.DialHook {
+	return func(ctx context.Context, network, addr string) (net.Conn, error) {
+		conn, err := dial(ctx, network, addr)
+		return delayingConn{conn, &h.delayed}, err
 	}
 }
 
-func TestCopyPartition_MergesPagesAndAnnouncesTheLearner(t *testing.T) {
-	const keys, version = 600, 42 // Redis returns a hash of up to 512 small fields in one page.
-	primary, learner := newFixture(t), newFixture(t)
-	for i := range keys {
-		primary.run("merge", testEpoch, fmt.Sprint(i), testRecord(9, "=blue"))
-	}
-	primary.run("merge", testEpoch, "0", testRecord(10, tombstone))
-	learner.run("merge", testEpoch, "0", testRecord(9, "=blue"))    // The learner has missed a delete.
-	learner.run("merge", testEpoch, "1", testRecord(11, tombstone)) // Another delete overtakes the copy.
+func (*delayingHook) ProcessHook(next redis.ProcessHook) redis.ProcessHook { return next }
 
-	must(t, learner.copyPartition(t.Context(), clusterkit.Transition{
-		PartitionID: testPartition, Epoch: testEpoch, Version: version, Primary: &primary.self,
+func (*delayingHook) ProcessPipelineHook(next redis.ProcessPipelineHook) redis.ProcessPipelineHook {
+	return next
+}
+
+func TestBackend_ALateCallHasNoEffect(t *testing.T) {
+	for name, restarts := range map[string]bool{"same process": false, "next process": true} {
+		t.Run(name, func(t *testing.T) {
+			ctx, f := t.Context(), newFixture(t)
+			addr := f.server.Options().Addr
+			b, hook := newBackend("node", addr), &delayingHook{}
+			b.client.AddHook(hook)
+			if err := b.Apply(ctx, change("color", "=old")); err == nil {
+				t.Fatal("a call has succeeded that Redis has not received")
+			}
+			if restarts {
+				b = newBackend("node", addr)
+			}
+			must(t, b.Apply(ctx, change("color", "=new")))
+
+			conn, err := net.Dial("tcp", addr)
+			must(t, err)
+			defer conn.Close()
+			_, err = conn.Write(append(hook.delayed.Bytes(), "QUIT\r\n"...))
+			must(t, err)
+			if reply, err := io.ReadAll(conn); !bytes.HasPrefix(reply, []byte("-LATE")) {
+				t.Errorf("got the reply %q and the error %v, want LATE", reply, err)
+			}
+			f.wantRecords(0, map[string]string{"color": "=new"})
+		})
+	}
+}
+
+func TestBackend_LoadReplacesThePartitionOfAFullServer(t *testing.T) {
+	ctx, primary, learner := t.Context(), newFixture(t), newFixture(t)
+	want := primary.fill()
+	must(t, learner.Apply(ctx, []store.Change{
+		{Partition: 0, Key: "deleted", Data: []byte("=blue")},
+		{Partition: 1, Key: "other", Data: []byte("=red")},
 	}))
-	if got := primary.run("merge", testEpoch, "1", testRecord(11, tombstone)); got != digits(version) {
-		t.Errorf("a write must wait for the topology version %v, want %d", got, version)
+	for _, f := range []*fixture{primary, learner} {
+		f.server.limitMemory(t, 1)
+		must(t, f.server.ScriptFlush(ctx).Err())
 	}
-	if got, want := learner.records(), primary.records(); !maps.Equal(got, want) {
-		t.Errorf("the learner has %v, want %v", got, want)
+
+	var saved bytes.Buffer
+	must(t, primary.Save(ctx, 0, &saved))
+	must(t, learner.Load(ctx, 0, &saved))
+	learner.wantRecords(0, want)
+	must(t, learner.Drop(ctx, 0))
+	learner.wantRecords(0, nil)
+	learner.wantRecords(1, map[string]string{"other": "=red"})
+}
+
+func TestBackend_SplitMovesKeysOnce(t *testing.T) {
+	f := newFixture(t)
+	split := clusterkit.Split{From: 0, Into: 1, Locate: func(key string) int { return int(key[len(key)-1] % 2) }}
+	want := []map[string]string{{}, {}}
+	for key, data := range f.fill() {
+		want[split.Locate(key)][key] = data
+	}
+	for range 2 {
+		must(t, f.Split(t.Context(), split))
+		f.wantRecords(0, want[0])
+		f.wantRecords(1, want[1])
 	}
 }
