@@ -21,16 +21,17 @@ func (b *backend) isFull(ctx context.Context) (bool, error) {
 
 // checkRoom fails if a server of the partition is full.
 func (s *service) checkRoom(ctx context.Context, partition int) error {
+	var errs []error
 	for _, node := range s.ck.GetNodes(s.ck.Snapshot().Partitions[partition]) {
 		full := node.Impairment == clusterkit.ImpairmentDiskFull
 		if node.ID == s.redis.nodeID {
 			full, _ = s.redis.isFull(ctx) // If Redis is down, the write says so.
 		}
 		if full {
-			return fmt.Errorf("%s: %w", node.ID, errFull)
+			errs = append(errs, fmt.Errorf("%s: %w", node.ID, errFull))
 		}
 	}
-	return nil
+	return errors.Join(errs...)
 }
 
 // reportFull tells the other nodes whether this node's server is full, until ctx is done.
