@@ -136,6 +136,13 @@ func TestRedis_SurvivesOneFailureAtATime(t *testing.T) {
 	must(t, d.servers["node-4"].FlushAll(ctx).Err())
 	settle()
 
+	t.Log("Pausing the Redis of node-1. It later runs the calls that have timed out.")
+	must(t, d.servers["node-1"].process.Pause())
+	must(t, d.Wait(ctx, "the roles to move", func(v cluster.Views) bool { return v.Replaced(d.Node("node-1")) }))
+	must(t, l.progress(ctx))
+	must(t, d.servers["node-1"].process.Resume())
+	settle()
+
 	t.Log("Killing the Redis of node-3. The roles move, and it later restarts from an old snapshot.")
 	must(t, d.servers["node-3"].process.Kill())
 	must(t, d.Wait(ctx, "the roles to move", func(v cluster.Views) bool { return v.Replaced(d.Node("node-3")) }))
@@ -176,7 +183,9 @@ func TestRedis_SplitsUnderLoad(t *testing.T) {
 	must(t, d.WaitRecovered(ctx))
 	before, err := d.Topology(ctx)
 	must(t, err)
-	must(t, d.Post(ctx, "/partitions/split", map[string]int{"count": 2 * len(cluster.Holders(before))}))
+	must(t, cluster.Poll(ctx, "the split", func() error { // One slow write aborts an attempt.
+		return d.Post(ctx, "/partitions/split", map[string]int{"count": 2 * len(cluster.Holders(before))})
+	}))
 	must(t, l.progress(ctx))
 	must(t, d.WaitRecovered(ctx))
 	l.stop()
