@@ -12,7 +12,6 @@ import (
 
 	"github.com/skshohagmiah/clusterkit"
 	"github.com/skshohagmiah/clusterkit/store"
-	"github.com/skshohagmiah/clusterkit/topology"
 )
 
 func TestReturn_ARollingRestartCopiesNothing(t *testing.T) {
@@ -122,19 +121,19 @@ func TestReturn_AChangeThatThePrimaryLacksIsUndone(t *testing.T) {
 
 func TestReturn_AnOldDumpNeverWins(t *testing.T) {
 	stopInTurn := func(l *lab) {
-		for i := range 3 {
-			l.stop(i)
-		}
+		l.stop(0)
+		l.fill("without the first")
+		l.stop(1)
+		l.stop(2)
 	}
 	crash := func(l *lab) { l.Kill(0, 1, 2) }
 	for name, test := range map[string]struct {
-		stopAll       func(*lab)
-		restored      int
-		needsOperator bool
+		stopAll  func(*lab)
+		restored int
 	}{
 		"first to stop":  {stopAll: stopInTurn, restored: 0},
 		"second to stop": {stopAll: stopInTurn, restored: 1},
-		"last to stop":   {stopAll: stopInTurn, restored: 2, needsOperator: true}, // It had the only in-sync replicas.
+		"last to stop":   {stopAll: stopInTurn, restored: 2}, // It had the only in-sync replicas.
 		"power failure":  {stopAll: crash, restored: 0},
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -148,12 +147,6 @@ func TestReturn_AnOldDumpNeverWins(t *testing.T) {
 				l.start(test.restored, (test.restored+1)%3)
 				time.Sleep(10 * time.Second)
 				l.start((test.restored + 2) % 3)
-				if test.needsOperator {
-					l.await("it asks", time.Minute, func() bool { return l.Node(0).Health().Has(topology.ProblemOffline) })
-					if err := l.Node(0).Admin().PromoteReplica(t.Context(), "node-1"); err != nil {
-						t.Fatal(err)
-					}
-				}
 			})
 		})
 	}

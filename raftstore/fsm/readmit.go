@@ -13,7 +13,8 @@ import (
 //
 // For tables, that lets b stand in for a in an election. A program's own store gains more, because it could only catch
 // up by copying the whole partition: when b returns, it is readmitted to the in-sync set without a copy. Node c has
-// missed writes, and copies as usual. The same rule ends the outage after a stop of all nodes.
+// missed writes, and copies as usual. The same rule ends the outage after a stop of all nodes, and lets b take over if
+// a returns with an empty store.
 //
 // If b has crashed, its disk may have lost its last writes. It is then Replica.Unverified, and is readmitted only if
 // it reports the same position as the primary. Without OnPosition it copies.
@@ -70,15 +71,20 @@ func (d *draft) mayBeReadmitted(p *topology.Partition, r topology.Replica) bool 
 // readmitReplicas makes the own stores of partition i in-sync that are up to date and running. It reports whether
 // there were any. markUpToDateReplicas must have run before, because it compares the positions.
 func (d *draft) readmitReplicas(i int) (hasReadmitted bool) {
-	p := d.next.Partitions[i]
-	for k, r := range p.Replicas {
-		if !r.UpToDate || p.Primary == "" || !d.hasOwnStore(r) || p.Absentee(r.Node) != nil {
+	for k := range d.next.Partitions[i].Replicas {
+		p := d.next.Partitions[i]
+		r, primary := p.Replicas[k], p.Replica(p.Primary)
+		if !r.UpToDate || (primary == nil && p.InSync() > 0) || !d.hasOwnStore(r) || p.Absentee(r.Node) != nil {
 			continue
 		}
-		isVerified := !r.Unverified || (r.Position.Known && p.Replica(p.Primary).Position.Known)
+		isVerified := !r.Unverified || (r.Position.Known && primary != nil && primary.Position.Known)
 		if isVerified && d.next.Node(r.Node).CanServe() {
-			d.advanceReplica(&d.mutablePartition(i).Replicas[k], topology.EventReadmitted)
-			hasReadmitted = true
+			p, hasReadmitted = d.mutablePartition(i), true
+			d.advanceReplica(&p.Replicas[k], topology.EventReadmitted)
+			if primary == nil {
+				d.tryBringOnline(p, onlineOptions{})
+				d.cancelMoveIfInvalid(p)
+			}
 		}
 	}
 	return hasReadmitted

@@ -27,7 +27,7 @@ func (m *storeModel) do(format string, args ...any) {
 // step plays one random event on the node.
 func (m *storeModel) step(id string) {
 	p, n := m.topo.Partitions[0], m.topo.Node(id)
-	switch m.rng.IntN(12) {
+	switch m.rng.IntN(13) {
 	case 0, 1:
 		m.do("fail %s silence", id)
 	case 2, 3:
@@ -51,6 +51,11 @@ func (m *storeModel) step(id string) {
 		}
 	case 9:
 		m.do("promote 0 %s", []string{"", id}[m.rng.IntN(2)])
+	case 10:
+		if m.rng.IntN(3) == 0 {
+			m.lastWrite[id] = 0
+			m.do("register %s inc=%d generation=%d %s", id, n.Incarnation+1, m.index, m.declaration)
+		}
 	default:
 		if p.Primary == "" || m.topo.LacksMinimum(p) {
 			return
@@ -99,5 +104,24 @@ func TestReadmission_KeepsInSyncReplicasEqual(t *testing.T) {
 	}
 	if len(readmissions) != 2 || min(readmissions["uses-write"], readmissions["uses-write positions"]) < histories/4 {
 		t.Errorf("got the readmissions %v, want at least %d of each kind", readmissions, histories/4)
+	}
+}
+
+func TestReadmission_ReplacesTheLastInSyncReplicaIfThatIsEmptied(t *testing.T) {
+	t.Parallel()
+	for returnOfB, wantPrimary := range map[string]string{"inc=2 stopped=1": "b", "inc=2": ""} {
+		s := script{t: t, topo: &topology.Topology{}}
+		for _, line := range []string{
+			"bootstrap rf=3", "register a b c uses-write", "place 0 a b c", "ack 0 b copied", "ack 0 c copied",
+			"fail c silence", "fail b silence", "fail a silence", // Only c can have missed writes.
+			"register c inc=2 stopped=1 uses-write", "register b " + returnOfB + " uses-write",
+			"register a inc=2 stopped=1 generation=1 uses-write",
+		} {
+			s.run(line)
+		}
+		if p := s.topo.Partitions[0]; p.Primary != wantPrimary || p.Losses != 0 {
+			t.Errorf("b returns with %q: want the primary %q and no loss, got\n%s",
+				returnOfB, wantPrimary, formatTopology(s.topo))
+		}
 	}
 }
