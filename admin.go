@@ -72,7 +72,7 @@ func (a Admin) Configure(ctx context.Context, s Settings) error {
 // If the cluster already has count partitions, the call does nothing.
 //
 // Both child partitions start on the nodes of their parent, so no data crosses the network.
-// Writes block during the split: up to 150 ms (1 s with tables) for the writes in flight, and then until the nodes
+// Writes block during the split: up to 150 ms (1 s with a store) for the writes in flight, and then until the nodes
 // have split their data. SplitPartitions returns when the split is complete. The calls of a state machine
 // wait longer, until their partition has copied and pruned its state. If the program has OnTransition, the split first
 // cancels all jobs and waits for them, as a move does. None restarts before the slowest has returned.

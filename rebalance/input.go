@@ -21,9 +21,9 @@ const (
 	// splitTimeout replaces handoverTimeout while partitions are being split. It is short because a split
 	// blocks all writes.
 	splitTimeout = 150 * time.Millisecond
-	// tableSplitTimeout replaces splitTimeout in a cluster with tables. Their primaries wait for every replica, which
+	// storeSplitTimeout replaces splitTimeout in a cluster with stores. Their primaries wait for every replica, which
 	// takes at least one round trip to a node that may be on another continent.
-	tableSplitTimeout = time.Second
+	storeSplitTimeout = time.Second
 	// settleTimeout bounds the wait for all nodes to apply a move.
 	settleTimeout = 10 * time.Second
 	// downNodeRetention is how long the record of a down node without replicas is kept if the cluster is

@@ -78,7 +78,7 @@ func TestSplit_WaitsLongerForALaggingReplica(t *testing.T) {
 	sim.makeLag(nodeID(2))
 	sim.apply(fsm.Split{Count: 8, CapableNodes: map[string]uint64{nodeID(0): 1, nodeID(1): 1, nodeID(2): 1}})
 	sim.plan()
-	sim.advance(tableSplitTimeout - time.Millisecond)
+	sim.advance(storeSplitTimeout - time.Millisecond)
 	if sim.apply(sim.plan().Commands...); sim.topo.Splitting == nil {
 		t.Fatal("the split was refused, or aborted before its timeout")
 	}

@@ -315,18 +315,20 @@ func TestCopy_TakesMinutesUnderLoad(t *testing.T) {
 
 func TestSplit_KeepsWritesAndPositions(t *testing.T) {
 	run(t, setup{}, func(t *testing.T, l *lab) {
-		l.databases[1].setInterceptor(func(ctx context.Context, method string, _ int, _ []store.Change) error {
+		slowDown := func(ctx context.Context, method string, _ int, _ []store.Change) error {
 			if method == "Split" { // The other nodes already send changes of the new partitions.
 				return pause(ctx, 100*time.Millisecond)
 			}
-			return nil
-		})
+			return pause(ctx, 200*time.Millisecond) // The split must wait for slow writes.
+		}
+		l.databases[1].setInterceptor(slowDown)
 		l.underLoad(8, 20*time.Millisecond, 0, func() {
 			time.Sleep(time.Second)
 			if err := l.Node(0).Admin().SplitPartitions(t.Context(), 12); err != nil {
 				t.Fatal(err)
 			}
 			l.awaitHealth()
+			l.databases[1].repair()
 			l.restartInTurn()
 		})
 		if len(l.latest().Partitions) != 12 || l.loads() > 0 {
