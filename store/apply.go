@@ -200,7 +200,7 @@ func (s *Store) apply(b *batch) {
 
 // announceRelease follows each change of the backend. It wakes those who wait for a partition that was busy.
 func (s *Store) announceRelease() {
-	s.hasChanged.Store(true)
+	wakeup.Signal(s.changed)
 	s.released.Wake()
 	wakeup.Signal(s.queued)
 }

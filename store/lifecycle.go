@@ -159,13 +159,10 @@ func (s *Store) serve(listener net.Listener, handle streamHandler) {
 
 // advanceBookmark keeps dumps from passing for the database, until the node stops.
 func (s *Store) advanceBookmark() {
-	for wakeup.Sleep(s.lifetime, probeInterval) {
-		if !s.hasChanged.Swap(false) {
-			continue
-		}
+	for ; wakeup.Wait(s.lifetime, s.changed); wakeup.Sleep(s.lifetime, probeInterval) {
 		// Its context must outlast the node's, or a stop could leave a swap in flight beside the last one.
 		if err := s.bookmarks.advance(s.applyCtx); err != nil {
-			s.hasChanged.Store(true)
+			wakeup.Signal(s.changed)
 			if !errors.Is(err, errDataReplaced) && s.lifetime.Err() == nil && !s.isReportedDown() {
 				s.logger.Warn("cannot advance the store's bookmark", "error", err)
 			}

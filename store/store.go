@@ -9,7 +9,6 @@ import (
 	"io"
 	"log/slog"
 	"sync"
-	"sync/atomic"
 
 	"github.com/skshohagmiah/clusterkit"
 	"github.com/skshohagmiah/clusterkit/hooks/ownership"
@@ -59,8 +58,8 @@ type Backend interface {
 	Drop(ctx context.Context, partition int) error
 }
 
-// Bookmarker is a [Backend] that keeps a string of at most 64 ASCII bytes for the store, in the same database as its
-// data. Implement it for any database that outlives the process.
+// Bookmarker is a [Backend] that keeps a string of at most 64 ASCII bytes for the store, beside its data, so
+// that emptying or restoring the data also affects the string. Implement it for any database that outlives the process.
 //
 // The bookmark shows that the database is still the one that the node has written to. So a node that restarts after
 // a clean stop fetches only the changes that it has missed. And if someone empties the database or restores an old
@@ -118,10 +117,9 @@ type Store struct {
 	calls     *callMonitor
 	bookmarks *bookmarkKeeper // nil unless the backend is a Bookmarker
 	counters  counters
-	// hasChanged says that the backend may have changed since its bookmark did.
-	hasChanged atomic.Bool
 
 	queued   chan struct{} // wakes the goroutine that applies the queue
+	changed  chan struct{} // wakes the goroutine that advances the bookmark
 	released wakeup.Set    // signals changes of the partitions to await
 
 	// mu also guards the fields of the partitions. It is never held during a call of the backend.
@@ -151,6 +149,7 @@ func New(node *clusterkit.ClusterKit, backend Backend, options Options) (*Store,
 		tempDir:    cmp.Or(options.TempDir, host.DataDir()),
 		calls:      newCallMonitor(host.Logger()),
 		queued:     make(chan struct{}, 1),
+		changed:    make(chan struct{}, 1),
 		partitions: make(map[int]*partition),
 		history:    history{maxBytes: cmp.Or(options.HistoryBytes, defaultHistoryBytes)},
 	}
