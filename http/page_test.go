@@ -222,7 +222,7 @@ func TestPage_ShowsVersions(t *testing.T) {
 	browser := newChromium(t)
 	pageURL, _ := serveDashboard(t, newTestHandler(newUpgradedNode()))
 	page := browser.open(pageURL)
-	page.await(shows("#cluster-version", "9, ready for 10") + " && " + shows("#nodes tr", "0.2.0 (9–10)"))
+	page.await(shows("#cluster-version", "10, ready for 11") + " && " + shows("#nodes tr", "0.2.0 (10–11)"))
 }
 
 // checkFits fails the test if the page or one of its elements is wider than its space.
