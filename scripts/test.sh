@@ -11,7 +11,7 @@ cd "$(dirname "$0")/.."
 quick="vet components features"
 ci="lint system race crashes+redis alerts" # crashes and redis mostly wait
 long="full matrix matrix-short-lease sequences mutations histories engine-histories race-system race-tables race-rest
-	portable peers gin sqlite cross install release-check faults upgrade soak monitoring attack page"
+	portable peers gin sqlite postgres cross install release-check faults upgrade soak monitoring attack page"
 
 # The directory of a test decides its tier. Most tests in these directories run whole clusters or compile programs,
 # like those of the other modules. All other directories of the library are in the quick tier.
@@ -207,6 +207,10 @@ step_sqlite() { ## the module examples/sqlite, and its scripts
 	go test -C examples/sqlite -count=1 -timeout 15m ./...
 	in_modules examples/sqlite ./run.sh
 	in_modules examples/sqlite ./rollout.sh
+}
+
+step_postgres() { ## examples/postgres on real processes; needs PostgreSQL
+	in_modules examples/postgres ./run.sh -run . -timeout 20m
 }
 
 step_cross() { ## compile and vet for macOS, Windows, and Linux on arm64 and 386

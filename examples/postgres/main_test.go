@@ -1,0 +1,256 @@
+//go:build postgres
+
+package main
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+	"slices"
+	"syscall"
+	"testing"
+	"time"
+
+	"github.com/skshohagmiah/clusterkit/examples/internal/kvload"
+	"github.com/skshohagmiah/clusterkit/http/api"
+	"github.com/skshohagmiah/clusterkit/internal/lab/cluster"
+)
+
+const partitions = 16
+
+func TestPostgres_LosesNoWrite(t *testing.T) {
+	t.Log("Starting three nodes, each with a PostgreSQL server. Clients write and delete keys, and check every read.")
+	d := deploy(t)
+	oldDump := d.servers["node-2"].dump()
+
+	t.Log("Stopping node-2 cleanly, and starting it after it has missed writes.")
+	must(t, d.Node("node-2").Stop())
+	d.progress()
+	must(t, d.Node("node-2").Start())
+	d.settle()
+	if catchUps, copies := d.transfers("node-2"); catchUps == 0 || copies > 0 {
+		t.Fatalf("node-2 has made %v catch-ups and %v copies, want only catch-ups", catchUps, copies)
+	}
+	t.Log("  Its metrics show that it has fetched only the missed changes, and copied no partition.")
+
+	t.Log("Killing node-1, and starting it after it has missed writes.")
+	must(t, d.Node("node-1").Kill())
+	d.progress()
+	must(t, d.Node("node-1").Start())
+	d.settle()
+
+	t.Log("Killing the server of node-3, and starting it after the primary roles have moved.")
+	must(t, d.servers["node-3"].Kill())
+	must(t, d.Wait(d.ctx, "the roles to move", func(v cluster.Views) bool { return v.Replaced(d.Node("node-3")) }))
+	d.progress()
+	d.servers["node-3"].start()
+	d.settle()
+
+	for i, emptying := range emptyings {
+		id := d.Nodes()[i%3].ID
+		t.Logf("Emptying the database of %s with %s, while that node keeps running.", id, emptying.name)
+		_, before := d.transfers(id)
+		emptying.empty(d.servers[id])
+		d.waitCopies(id, before+partitions)
+		d.settle()
+	}
+
+	t.Log("Stopping node-2, restoring an old dump into its database, and starting it.")
+	must(t, d.Node("node-2").Stop())
+	d.servers["node-2"].restore(oldDump)
+	must(t, d.Node("node-2").Start())
+	d.waitCopies("node-2", partitions)
+	d.settle()
+
+	t.Log("Adding node-4.")
+	_, err := d.StartNode(d.ctx)
+	must(t, err)
+	d.settle()
+
+	t.Log("Stopping all nodes and servers cleanly, and starting them.")
+	d.restartAll(syscall.SIGTERM)
+	d.settle()
+
+	t.Log("Killing all nodes and servers, and starting them.")
+	d.restartAll(syscall.SIGKILL)
+	d.settle()
+
+	t.Log("Splitting every partition in two.")
+	must(t, d.Post(d.ctx, "/partitions/split", map[string]int{"count": 2 * partitions}))
+	must(t, d.Wait(d.ctx, "the split", func(v cluster.Views) bool {
+		return v.All(func(doc *api.Document) bool { return len(cluster.Holders(doc)) == 2*partitions })
+	}))
+	d.settle()
+	d.verify()
+
+	t.Log("As a control, changing the rows in a way that the nodes cannot notice.")
+	for _, s := range d.servers {
+		s.exec("kv", "UPDATE kv SET value = 'wrong' WHERE key LIKE 'key-0-%'")
+	}
+	if err := d.load.VerifyAll(d.ctx); !errors.Is(err, kvload.ErrLost) {
+		t.Fatalf("got %v from the reads, want lost writes", err)
+	}
+	if err := d.compareTables(); !errors.Is(err, kvload.ErrLost) {
+		t.Fatalf("got %v from the tables, want lost writes", err)
+	}
+	t.Log("  The same checks now find lost writes, as they should.")
+}
+
+// The node that stops last is the primary of every partition, so nothing but the bookmark speaks against its data.
+func TestPostgres_RestoresADumpWhileAllNodesAreStopped(t *testing.T) {
+	for name, restored := range map[string]string{"stopped first": "node-1", "stopped last": "node-3"} {
+		t.Run(name, func(t *testing.T) {
+			d := deploy(t)
+			oldDump := d.servers[restored].dump()
+			d.progress()
+			for _, n := range d.Nodes() {
+				must(t, n.Stop())
+			}
+			d.servers[restored].restore(oldDump)
+			must(t, d.Node(restored).Start())
+			for _, n := range d.Nodes() {
+				if n.ID != restored {
+					must(t, n.Start())
+				}
+			}
+			d.settle()
+			d.verify()
+		})
+	}
+}
+
+// deployment is a cluster of this program under load.
+type deployment struct {
+	*cluster.Cluster
+	t       *testing.T
+	ctx     context.Context    // ends at the test's timeout, or at the first wrong read
+	servers map[string]*server // by node ID
+	load    *kvload.Load
+}
+
+// deploy starts three nodes, their servers and the clients.
+func deploy(t *testing.T) *deployment {
+	program, err := cluster.Build(t.Context(), "examples/postgres")
+	must(t, err)
+	ctx, cancel := context.WithTimeout(t.Context(), testTimeout)
+	t.Cleanup(cancel)
+	d := &deployment{t: t, servers: map[string]*server{}}
+	d.Cluster, err = cluster.New(ctx, program, cluster.Spec{Dir: t.TempDir(), Nodes: 3, Partitions: partitions,
+		Prepare: func(n *cluster.Node) error {
+			d.servers[n.ID] = startServer(t)
+			n.Setenv("DATABASE_URL", d.servers[n.ID].url("kv"))
+			return nil
+		},
+	})
+	must(t, err)
+	t.Cleanup(func() {
+		d.Close()
+		if t.Failed() {
+			for _, n := range d.Nodes() {
+				t.Logf("the log of %s:\n%s", n.ID, n.Output())
+			}
+		}
+	})
+	must(t, d.Form(ctx))
+	must(t, d.WaitVoters(ctx, 3))
+	d.ctx, d.load = kvload.Start(ctx, t, d.Cluster)
+	d.settle()
+	return d
+}
+
+func (d *deployment) progress() {
+	d.t.Helper()
+	must(d.t, d.load.Progress(d.ctx))
+}
+
+// settle waits until the clients make progress, and all replicas are in sync.
+func (d *deployment) settle() {
+	d.t.Helper()
+	started := time.Now()
+	d.progress()
+	must(d.t, d.WaitRecovered(d.ctx))
+	d.t.Logf("  All replicas are in sync, after %d writes and as many correct reads. %v", d.load.Rounds(), time.Since(started))
+}
+
+// transfers returns how often a node has caught up with a partition, and how often it has copied one, since its start.
+func (d *deployment) transfers(id string) (catchUps, copies float64) {
+	d.t.Helper()
+	must(d.t, cluster.Poll(d.ctx, "the metrics of "+id, func() error {
+		metrics, err := d.Node(id).Metrics(d.ctx)
+		catchUps, copies = metrics["clusterkit_store_catch_ups_total"], metrics["clusterkit_store_copies_total"]
+		return err
+	}))
+	return catchUps, copies
+}
+
+func (d *deployment) waitCopies(id string, want float64) {
+	d.t.Helper()
+	must(d.t, cluster.Poll(d.ctx, id+" to copy its partitions", func() error {
+		if _, copies := d.transfers(id); copies < want {
+			return fmt.Errorf("it has made %v copies, want %v", copies, want)
+		}
+		return nil
+	}))
+}
+
+// restartAll sends a signal to all nodes and then to all servers, waits for their exit, and starts them.
+func (d *deployment) restartAll(signal syscall.Signal) {
+	for _, n := range d.Nodes() {
+		must(d.t, n.Signal(signal))
+	}
+	for _, n := range d.Nodes() {
+		must(d.t, n.WaitExit(d.ctx))
+		must(d.t, d.servers[n.ID].Terminate(signal, time.Minute))
+	}
+	for _, n := range d.Nodes() {
+		d.servers[n.ID].start()
+		must(d.t, n.Start())
+	}
+}
+
+// verify stops the clients, and checks all keys.
+func (d *deployment) verify() {
+	d.t.Helper()
+	d.load.Stop()
+	must(d.t, d.load.VerifyAll(d.ctx))
+	must(d.t, cluster.Poll(d.ctx, "equal replicas", d.compareTables))
+	d.t.Log("Every replica's table has every acknowledged write, and no deleted key.")
+}
+
+// compareTables fails unless the replicas of each partition are equal, and the partitions together have exactly the
+// acknowledged values. The clients' reads see only the primaries.
+func (d *deployment) compareTables() error {
+	doc, err := d.Topology(d.ctx)
+	if err != nil {
+		return err
+	}
+	tables := map[string]map[int]map[string]string{} // by node, partition and key
+	for id, s := range d.servers {
+		if tables[id], err = s.rows(d.ctx); err != nil {
+			return err
+		}
+	}
+	stored := map[string]string{}
+	holders := cluster.Holders(doc)
+	for partition := range len(holders) {
+		ids := holders[fmt.Sprint("partition-", partition)]
+		if len(ids) != d.Spec.Replicas {
+			return fmt.Errorf("partition %d is on %v, want %d nodes", partition, ids, d.Spec.Replicas)
+		}
+		rows := tables[ids[0]][partition]
+		maps.Copy(stored, rows)
+		for id, table := range tables {
+			switch holds := slices.Contains(ids, id); {
+			case holds && !maps.Equal(table[partition], rows):
+				return fmt.Errorf("partition %d differs between %s and %s", partition, ids[0], id)
+			case !holds && len(table[partition]) > 0:
+				return fmt.Errorf("%s has not dropped partition %d", id, partition)
+			}
+		}
+	}
+	if want := d.load.Values(); !maps.Equal(stored, want) {
+		return fmt.Errorf("%w: the tables' %d rows differ from the clients' %d", kvload.ErrLost, len(stored), len(want))
+	}
+	return nil
+}

@@ -1,0 +1,161 @@
+//go:build postgres
+
+package main
+
+import (
+	"bytes"
+	"context"
+	"errors"
+	"fmt"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"slices"
+	"syscall"
+	"testing"
+	"time"
+
+	"github.com/jackc/pgx/v5"
+
+	"github.com/skshohagmiah/clusterkit/internal/lab/cluster"
+)
+
+// testTimeout is generous, because the tests may run on a busy machine.
+const testTimeout = 5 * time.Minute
+
+func must(t *testing.T, err error) {
+	t.Helper()
+	if err != nil {
+		t.Fatal(err)
+	}
+}
+
+// server is a PostgreSQL server with the database "kv". It needs no password, so it listens only on a socket in a
+// private directory.
+type server struct {
+	cluster.Process
+	t   *testing.T
+	dir string
+}
+
+func startServer(t *testing.T) *server {
+	dir, err := os.MkdirTemp("", "postgres") // t.TempDir is too long for a socket, and closed to other users.
+	must(t, err)
+	s := &server{t: t, dir: dir}
+	t.Cleanup(func() {
+		s.stop()
+		if t.Failed() {
+			t.Logf("the log of the server in %s:\n%s", dir, s.Output())
+		}
+		must(t, os.RemoveAll(dir))
+	})
+	s.Log = filepath.Join(dir, "log")
+	s.Args = []string{"postgres", "-D", s.dataDir(), "-h", "", "-k", dir, "-p", "5432", "-c", "shared_buffers=16MB"}
+	s.Setenv("LC_ALL", "C") // On macOS, the server does not start without a valid locale.
+	// PostgreSQL refuses to run as root.
+	if os.Geteuid() == 0 {
+		s.run(nil, "chown", "nobody", dir)
+		s.Wrapper = []string{
+			"setpriv", "--reuid=nobody", "--regid=65534", "--clear-groups", "--pdeathsig=QUIT", "env", "-C", dir,
+		}
+	}
+	s.initialize()
+	return s
+}
+
+func (s *server) dataDir() string { return filepath.Join(s.dir, "data") }
+
+func (s *server) url(database string) string {
+	return fmt.Sprintf("host='%s' port=5432 user=postgres dbname=%s", s.dir, database)
+}
+
+// initialize replaces the server's files with new ones, and starts it.
+func (s *server) initialize() {
+	s.stop()
+	must(s.t, os.RemoveAll(s.dataDir()))
+	s.run(nil, slices.Concat(s.Wrapper,
+		[]string{"initdb", "--no-sync", "--no-locale", "--auth=trust", "--username=postgres", s.dataDir()})...)
+	s.start()
+	s.exec("postgres", "CREATE DATABASE kv")
+}
+
+// start waits until the server responds. After a kill, it refuses to start until its last old process has exited.
+func (s *server) start() {
+	ctx, cancel := context.WithTimeout(s.t.Context(), time.Minute)
+	defer cancel()
+	must(s.t, cluster.Poll(ctx, "PostgreSQL to start", func() error {
+		if !s.Running() {
+			must(s.t, s.Start())
+		}
+		conn, err := pgx.Connect(ctx, s.url("postgres"))
+		if err != nil {
+			return err
+		}
+		return conn.Close(ctx)
+	}))
+}
+
+// stop ends the server without a checkpoint. Unlike Kill, it frees the shared memory.
+func (s *server) stop() { must(s.t, s.Terminate(syscall.SIGQUIT, time.Minute)) }
+
+// run runs a program, and returns its output.
+func (s *server) run(input []byte, args ...string) []byte {
+	s.t.Helper()
+	var stderr bytes.Buffer
+	cmd := exec.CommandContext(s.t.Context(), args[0], args[1:]...)
+	cmd.Stdin, cmd.Stderr = bytes.NewReader(input), &stderr
+	output, err := cmd.Output()
+	if err != nil {
+		s.t.Fatalf("%v: %v\n%s", args, err, &stderr)
+	}
+	return output
+}
+
+// exec runs each statement in its own transaction.
+func (s *server) exec(database string, statements ...string) {
+	s.t.Helper()
+	conn, err := pgx.Connect(s.t.Context(), s.url(database))
+	must(s.t, err)
+	for _, statement := range statements {
+		_, err := conn.Exec(s.t.Context(), statement)
+		must(s.t, err)
+	}
+	must(s.t, conn.Close(s.t.Context()))
+}
+
+func (s *server) dump() []byte { return s.run(nil, "pg_dump", "--clean", s.url("kv")) }
+
+func (s *server) restore(dump []byte) {
+	s.run(dump, "psql", "--no-psqlrc", "--set=ON_ERROR_STOP=1", s.url("kv"))
+}
+
+// rows returns the values by partition and key, without the bookmark.
+func (s *server) rows(ctx context.Context) (map[int]map[string]string, error) {
+	conn, err := pgx.Connect(ctx, s.url("kv"))
+	if err != nil {
+		return nil, err
+	}
+	partitions := map[int]map[string]string{}
+	var partition int
+	var key, value []byte
+	rows, _ := conn.Query(ctx, "SELECT partition, key, value FROM kv WHERE partition >= 0")
+	_, err = pgx.ForEachRow(rows, []any{&partition, &key, &value}, func() error {
+		if partitions[partition] == nil {
+			partitions[partition] = map[string]string{}
+		}
+		partitions[partition][string(key)] = string(value)
+		return nil
+	})
+	return partitions, errors.Join(err, conn.Close(ctx))
+}
+
+// emptyings are the ways in which a database loses all its data while its node runs.
+var emptyings = []struct {
+	name  string
+	empty func(*server)
+}{
+	{"TRUNCATE", func(s *server) { s.exec("kv", "TRUNCATE kv") }},
+	{"DROP TABLE", func(s *server) { s.exec("kv", "DROP TABLE kv") }},
+	{"DROP DATABASE", func(s *server) { s.exec("postgres", "DROP DATABASE kv WITH (FORCE)", "CREATE DATABASE kv") }},
+	{"initdb", (*server).initialize},
+}

@@ -1,0 +1,190 @@
+package main
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"slices"
+
+	"github.com/jackc/pgx/v5"
+	"github.com/jackc/pgx/v5/pgconn"
+	"github.com/jackc/pgx/v5/pgxpool"
+
+	"github.com/skshohagmiah/clusterkit"
+	"github.com/skshohagmiah/clusterkit/store"
+)
+
+// The bookmark is the only row of partition -1. In a table of its own, it would survive "TRUNCATE kv".
+const createTable = `CREATE TABLE IF NOT EXISTS kv (
+	partition integer, key bytea, value bytea NOT NULL, PRIMARY KEY (partition, key))`
+
+const (
+	maxKeyBytes     = 2048    // PostgreSQL limits an entry of an index to 2,704 bytes.
+	bulkConnections = 16      // A node runs up to this many copies at once.
+	splitPageKeys   = 1000    // A split holds this many keys in memory.
+	undefinedTable  = "42P01" // This is PostgreSQL's error code for a table that does not exist.
+)
+
+// setPrefix starts a change that sets its key to the remaining bytes. An empty change deletes its key.
+const setPrefix = "="
+
+var errEmptied = errors.New("this node's database has been emptied: repeat the request")
+
+// database keeps the partitions of one node in one table.
+type database struct {
+	pool *pgxpool.Pool // for short statements
+	bulk *pgxpool.Pool // for whole partitions, so that slow copies cannot take the connections of reads and writes
+}
+
+var (
+	_ store.Backend    = (*database)(nil)
+	_ store.Bookmarker = (*database)(nil)
+	_ store.Splitter   = (*database)(nil)
+)
+
+func openDatabase(ctx context.Context, url string) (*database, error) {
+	config, err := pgxpool.ParseConfig(url)
+	if err != nil {
+		return nil, err
+	}
+	config.AfterConnect = requireDurableCommits
+	bulkConfig := config.Copy()
+	bulkConfig.MaxConns = bulkConnections
+	d := &database{}
+	if d.pool, err = pgxpool.NewWithConfig(ctx, config); err != nil {
+		return nil, err
+	}
+	if d.bulk, err = pgxpool.NewWithConfig(ctx, bulkConfig); err != nil {
+		d.pool.Close()
+		return nil, err
+	}
+	// The server may still run a batch of this node's killed process. The lock waits for it, so it cannot commit later.
+	if _, err := d.pool.Exec(ctx, createTable+"; LOCK kv IN SHARE MODE"); err != nil {
+		d.close()
+		return nil, err
+	}
+	return d, nil
+}
+
+// requireDurableCommits makes sure that a commit on this connection returns only when it is on disk.
+func requireDurableCommits(ctx context.Context, conn *pgx.Conn) error {
+	var fsync bool
+	if err := conn.QueryRow(ctx, "SELECT current_setting('fsync')::boolean").Scan(&fsync); err != nil {
+		return err
+	}
+	if !fsync {
+		return errors.New("the server could lose commits: set fsync = on in postgresql.conf")
+	}
+	_, err := conn.Exec(ctx, "SET synchronous_commit = on")
+	return err
+}
+
+func (d *database) close() {
+	d.bulk.Close()
+	d.pool.Close()
+}
+
+// Apply sends all changes in one round trip. PostgreSQL runs such a batch as one transaction.
+func (d *database) Apply(ctx context.Context, changes []store.Change) error {
+	var batch pgx.Batch
+	for _, c := range changes {
+		switch {
+		case len(c.Key) > maxKeyBytes:
+			return fmt.Errorf("%w: the key has %d bytes: use at most %d", clusterkit.ErrInvalid, len(c.Key), maxKeyBytes)
+		case len(c.Data) == 0:
+			batch.Queue("DELETE FROM kv WHERE partition = $1 AND key = $2", c.Partition, []byte(c.Key))
+		default:
+			batch.Queue("INSERT INTO kv VALUES ($1, $2, $3) ON CONFLICT (partition, key) DO UPDATE SET value = $3",
+				c.Partition, []byte(c.Key), c.Data[len(setPrefix):])
+		}
+	}
+	// If it were canceled, pgx would return while the server may still commit.
+	return d.pool.SendBatch(context.WithoutCancel(ctx), &batch).Close()
+}
+
+// Save writes the rows of a partition in the binary format of COPY.
+func (d *database) Save(ctx context.Context, partition int, to io.Writer) error {
+	return d.bulk.AcquireFunc(ctx, func(conn *pgxpool.Conn) error {
+		statement := fmt.Sprintf("COPY (SELECT * FROM kv WHERE partition = %d) TO STDOUT (FORMAT binary)", partition)
+		_, err := conn.Conn().PgConn().CopyTo(ctx, to, statement)
+		return err
+	})
+}
+
+// Load replaces the rows of a partition with those that Save has written.
+func (d *database) Load(ctx context.Context, partition int, from io.Reader) error {
+	return pgx.BeginFunc(ctx, d.bulk, func(tx pgx.Tx) error {
+		if _, err := tx.Exec(ctx, "DELETE FROM kv WHERE partition = $1", partition); err != nil {
+			return err
+		}
+		_, err := tx.Conn().PgConn().CopyFrom(ctx, from, "COPY kv FROM STDIN (FORMAT binary)")
+		return err
+	})
+}
+
+// Drop deletes the rows of a partition.
+func (d *database) Drop(ctx context.Context, partition int) error {
+	_, err := d.bulk.Exec(ctx, "DELETE FROM kv WHERE partition = $1", partition)
+	return err
+}
+
+// Split moves rows to the new partition, one page of keys at a time.
+func (d *database) Split(ctx context.Context, s clusterkit.Split) error {
+	for start := []byte{}; ; {
+		rows, _ := d.bulk.Query(ctx, "SELECT key FROM kv WHERE partition = $1 AND key >= $2 ORDER BY key LIMIT $3",
+			s.From, start, splitPageKeys)
+		keys, err := pgx.CollectRows(rows, pgx.RowTo[[]byte]) // It also returns the error of Query.
+		if err != nil || len(keys) == 0 {
+			return err
+		}
+		start = append(keys[len(keys)-1], 0) // the smallest key after this page
+		moving := slices.DeleteFunc(keys, func(key []byte) bool { return !s.Moves(string(key)) })
+		_, err = d.bulk.Exec(ctx, "UPDATE kv SET partition = $1 WHERE partition = $2 AND key = ANY($3)",
+			s.Into, s.From, moving)
+		if err != nil {
+			return err
+		}
+	}
+}
+
+// Bookmark returns "" if the table has been emptied or dropped.
+func (d *database) Bookmark(ctx context.Context) (string, error) {
+	var bookmark []byte
+	err := d.pool.QueryRow(ctx, "SELECT value FROM kv WHERE partition = -1").Scan(&bookmark)
+	if errors.Is(err, pgx.ErrNoRows) || isTableMissing(err) {
+		return "", nil
+	}
+	return string(bookmark), err
+}
+
+// SwapBookmark also creates a missing table, so the node needs no restart after its database was replaced.
+func (d *database) SwapBookmark(ctx context.Context, old, next string) error {
+	if old != "" {
+		_, err := d.pool.Exec(ctx, "UPDATE kv SET value = $1 WHERE partition = -1 AND value = $2",
+			[]byte(next), []byte(old))
+		return err
+	}
+	if _, err := d.pool.Exec(ctx, createTable); err != nil {
+		return err
+	}
+	_, err := d.pool.Exec(ctx, "INSERT INTO kv VALUES (-1, '', $1) ON CONFLICT DO NOTHING", []byte(next))
+	return err
+}
+
+// get returns nil for an absent key. The same statement looks for the bookmark, because a table that was emptied a
+// moment ago would otherwise report every key as absent.
+func (d *database) get(ctx context.Context, partition int, key string) ([]byte, error) {
+	const query = "SELECT (SELECT value FROM kv WHERE partition = $1 AND key = $2) FROM kv WHERE partition = -1"
+	var value []byte
+	err := d.pool.QueryRow(ctx, query, partition, []byte(key)).Scan(&value)
+	if errors.Is(err, pgx.ErrNoRows) {
+		return nil, errEmptied
+	}
+	return value, err
+}
+
+func isTableMissing(err error) bool {
+	serverErr, ok := errors.AsType[*pgconn.PgError](err)
+	return ok && serverErr.Code == undefinedTable
+}
