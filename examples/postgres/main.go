@@ -1,4 +1,4 @@
-// Command postgres shards and replicates keys over PostgreSQL servers, one beside each node. README.md explains it.
+// Command postgres shards and replicates keys over PostgreSQL servers, one alongside each node. See README.md.
 package main
 
 import (

@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# Starts nodes with a PostgreSQL server beside each. Under load it kills, empties, restores and restarts them, and
+# Starts nodes with a PostgreSQL server alongside each. Under load it kills, empties, restores and restarts them, and
 # checks every read. The steps are in main_test.go. The arguments go to "go test".
 set -euo pipefail
 cd "$(dirname "$0")"

@@ -54,9 +54,9 @@ func startServer(t *testing.T) *server {
 	s.Setenv("LC_ALL", "C") // On macOS, the server does not start without a valid locale.
 	// PostgreSQL refuses to run as root.
 	if os.Geteuid() == 0 {
-		s.run(nil, "chown", "nobody", dir)
+		must(t, os.Chown(dir, 65534, 65534)) // the ID of the unprivileged user and group on Linux
 		s.Wrapper = []string{
-			"setpriv", "--reuid=nobody", "--regid=65534", "--clear-groups", "--pdeathsig=QUIT", "env", "-C", dir,
+			"setpriv", "--reuid=65534", "--regid=65534", "--clear-groups", "--pdeathsig=QUIT", "env", "-C", dir,
 		}
 	}
 	s.initialize()

@@ -21,7 +21,7 @@ const createTable = `CREATE TABLE IF NOT EXISTS kv (
 
 const (
 	maxKeyBytes     = 2048    // PostgreSQL limits an entry of an index to 2,704 bytes.
-	bulkConnections = 16      // A node runs up to this many copies at once.
+	bulkConnections = 16      // A node runs up to this many copies concurrently.
 	splitPageKeys   = 1000    // A split holds this many keys in memory.
 	undefinedTable  = "42P01" // This is PostgreSQL's error code for a table that does not exist.
 )
@@ -91,7 +91,7 @@ func (d *database) Apply(ctx context.Context, changes []store.Change) error {
 	for _, c := range changes {
 		switch {
 		case len(c.Key) > maxKeyBytes:
-			return fmt.Errorf("%w: the key has %d bytes: use at most %d", clusterkit.ErrInvalid, len(c.Key), maxKeyBytes)
+			return fmt.Errorf("%w: the key is too long: use at most %d bytes", clusterkit.ErrInvalid, maxKeyBytes)
 		case len(c.Data) == 0:
 			batch.Queue("DELETE FROM kv WHERE partition = $1 AND key = $2", c.Partition, []byte(c.Key))
 		default:

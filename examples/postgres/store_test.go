@@ -49,7 +49,7 @@ func wantRows(t *testing.T, s *server, want map[int]map[string]string) {
 	got, err := s.rows(t.Context())
 	must(t, err)
 	if !maps.EqualFunc(got, want, maps.Equal) {
-		t.Fatalf("got the rows %#.20v, want %#.20v", got, want)
+		t.Fatalf("got the rows %.20v, want %.20v", got, want)
 	}
 }
 
@@ -165,7 +165,8 @@ func TestDatabase_WaitsForTheBatchOfAnEarlierProcess(t *testing.T) {
 	defer func() { _ = tx.Rollback(ctx) }()
 	_, err = tx.Exec(ctx, "INSERT INTO kv VALUES (1, 'color', 'blue')")
 	must(t, err)
-	if _, err := openDatabase(ctx, s.url("kv")+" lock_timeout=50ms"); !strings.Contains(fmt.Sprint(err), "lock timeout") {
+	_, err = openDatabase(ctx, s.url("kv")+" lock_timeout=50ms")
+	if !strings.Contains(fmt.Sprint(err), "lock timeout") {
 		t.Errorf("got %v, want a lock timeout", err)
 	}
 }
