@@ -7,7 +7,9 @@ import (
 	"errors"
 	"fmt"
 	"maps"
+	"net/http"
 	"slices"
+	"strings"
 	"syscall"
 	"testing"
 	"time"
@@ -97,27 +99,45 @@ func TestPostgres_LosesNoWrite(t *testing.T) {
 	t.Log("  The same checks now find lost writes, as they should.")
 }
 
-// The node that stops last is the primary of every partition, so nothing but the bookmark speaks against its data.
-func TestPostgres_RestoresADumpWhileAllNodesAreStopped(t *testing.T) {
-	for name, restored := range map[string]string{"stopped first": "node-1", "stopped last": "node-3"} {
-		t.Run(name, func(t *testing.T) {
-			d := deploy(t)
-			oldDump := d.servers[restored].dump()
-			d.progress()
-			for _, n := range d.Nodes() {
-				must(t, n.Stop())
-			}
-			d.servers[restored].restore(oldDump)
-			must(t, d.Node(restored).Start())
-			for _, n := range d.Nodes() {
-				if n.ID != restored {
-					must(t, n.Start())
-				}
-			}
-			d.settle()
-			d.verify()
-		})
+func TestPostgres_RecoversFromAnOldDumpOnTheNodeThatStartsFirst(t *testing.T) {
+	d := deploy(t)
+	d.stopAllAndRestore("node-1")
+	must(t, d.Node("node-1").Start())
+	d.transfers("node-1") // It responds, so it has a head start.
+	must(t, d.Node("node-2").Start())
+	must(t, d.Node("node-3").Start())
+	d.settle()
+	d.verify()
+}
+
+// The node that stops last has the only in-sync replicas. The one before it has missed no write, because a write needs
+// two replicas.
+func TestPostgres_WaitsForAnOperatorAfterAnOldDumpOnTheNodeThatStoppedLast(t *testing.T) {
+	d := deploy(t)
+	d.stopAllAndRestore("node-3")
+	isOffline := func(v cluster.Views) bool {
+		return v.Agree() && v.AllPartitions(func(p api.PartitionDocument) bool { return p.PrimaryNode == "" })
 	}
+	must(t, d.Node("node-3").Start())
+	for _, id := range []string{"node-1", "node-2"} {
+		must(t, d.Node(id).Start())
+		must(t, d.Wait(d.ctx, "all partitions to be offline", isOffline))
+	}
+	must(t, d.Post(d.ctx, "/partitions/promote", map[string]string{"node": "node-2"}))
+	d.settle()
+	d.verify()
+}
+
+func TestPostgres_ALongKeyFailsOnlyItsOwnWrite(t *testing.T) {
+	d := deploy(t)
+	for _, n := range d.Nodes() {
+		err := n.Do(d.ctx, http.MethodPut, cluster.KV, "/"+strings.Repeat("k", maxKeyBytes+1), "value", nil)
+		if response, ok := errors.AsType[*cluster.StatusError](err); !ok || response.Status != http.StatusBadRequest {
+			t.Errorf("got %.200v from %s, want status 400", err, n.ID)
+		}
+	}
+	d.settle()
+	d.verify()
 }
 
 // deployment is a cluster of this program under load.
@@ -167,10 +187,9 @@ func (d *deployment) progress() {
 // settle waits until the clients make progress, and all replicas are in sync.
 func (d *deployment) settle() {
 	d.t.Helper()
-	started := time.Now()
 	d.progress()
 	must(d.t, d.WaitRecovered(d.ctx))
-	d.t.Logf("  All replicas are in sync, after %d writes and as many correct reads. %v", d.load.Rounds(), time.Since(started))
+	d.t.Logf("  All replicas are in sync, after %d writes and as many correct reads.", d.load.Rounds())
 }
 
 // transfers returns how often a node has caught up with a partition, and how often it has copied one, since its start.
@@ -207,6 +226,17 @@ func (d *deployment) restartAll(signal syscall.Signal) {
 		d.servers[n.ID].start()
 		must(d.t, n.Start())
 	}
+}
+
+// stopAllAndRestore stops the three nodes in order, and restores an old dump into the database of one.
+func (d *deployment) stopAllAndRestore(id string) {
+	oldDump := d.servers[id].dump()
+	d.progress()
+	must(d.t, d.Node("node-1").Stop())
+	d.progress()
+	must(d.t, d.Node("node-2").Stop())
+	must(d.t, d.Node("node-3").Stop())
+	d.servers[id].restore(oldDump)
 }
 
 // verify stops the clients, and checks all keys.

@@ -7,6 +7,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"math"
 	"math/rand/v2"
 	"net/http"
 	"strings"
@@ -105,14 +106,17 @@ func (l *Load) Values() map[string]string {
 
 func keyName(client, number int) string { return fmt.Sprintf("key-%d-%d", client, number) }
 
+// choose returns a random number below n.
+func choose(n int) int { return rand.N(n) } //#nosec G404 -- the load needs no secrets
+
 // round adds, overwrites or deletes a key, and then verifies a random one.
 func (l *Load) round(ctx context.Context, client int) error {
 	values := l.values[client]
-	method, number, value := http.MethodPut, rand.N(len(values)+1), fmt.Sprint(rand.Uint64())
-	if number == len(values) || rand.N(3) == 0 {
+	method, number, value := http.MethodPut, choose(len(values)+1), fmt.Sprint(choose(math.MaxInt))
+	if number == len(values) || choose(3) == 0 {
 		number = len(values)
 		values = append(values, "")
-	} else if rand.N(2) == 0 {
+	} else if choose(2) == 0 {
 		method, value = http.MethodDelete, ""
 	}
 	if _, err := l.do(ctx, method, keyName(client, number), value); err != nil {
@@ -120,7 +124,7 @@ func (l *Load) round(ctx context.Context, client int) error {
 	}
 	values[number] = value
 	l.values[client] = values
-	number = rand.N(len(values))
+	number = choose(len(values))
 	return l.verify(ctx, keyName(client, number), values[number])
 }
 
@@ -151,7 +155,7 @@ func (l *Load) try(ctx context.Context, method, key, value string) (string, erro
 	if len(nodes) == 0 {
 		return "", cluster.ErrNotRunning
 	}
-	url := nodes[rand.N(len(nodes))].URL(cluster.KV, "/"+key)
+	url := nodes[choose(len(nodes))].URL(cluster.KV, "/"+key)
 	request, err := http.NewRequestWithContext(ctx, method, url, strings.NewReader(value))
 	if err != nil {
 		return "", err
