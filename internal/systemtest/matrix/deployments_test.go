@@ -246,7 +246,7 @@ func restartAll(w *world, gap time.Duration) {
 	}
 	slices.Reverse(all)
 	w.startInTurn(all...)
-	if w.feature.hasHooks && w.size >= defaultReplicationFactor {
+	if w.feature.hasOwnStore() && w.size >= defaultReplicationFactor {
 		// Only the elected replica is in sync. It serves reads, but writes need a second one, and so a whole copy.
 		e := w.load.entryOf(w.anyNode())
 		w.must("read", w.inEachPartition(e, func(key string) error {
@@ -289,7 +289,7 @@ func canary(r release) func(*world) {
 		w.deploy(node, r)
 		w.settle()
 		w.expectService()
-		if r == smallerRelease && (w.feature.hasHooks || w.feature.hasMachines) {
+		if r == smallerRelease && (w.feature.hasOwnStore() || w.feature.hasMachines) {
 			w.expectRefusedSplit()
 		} else if !w.feature.hasCache {
 			w.expect(declarations() != before, "%s declares something else", nodeID(node))

@@ -27,6 +27,7 @@ var failures = []event{
 	{name: "overdue-shutdown", shortSize: 3, needs: []requirement{severalNodes}, play: overdueShutdown},
 	{name: "power-failure", shortSize: 3, play: powerFailure},
 	{name: "forgetful-disk", shortSize: 3, needs: []requirement{dataOnDisk, severalNodes}, play: forgetfulDisk},
+	{name: "restored-disk", shortSize: 3, needs: []requirement{dataOnDisk, severalNodes}, play: restoredDisk},
 	{name: "forgetful-log", shortSize: 3, needs: []requirement{machines, severalNodes}, play: forgetfulLog},
 	{name: "forgetful-machine", shortSize: 3, needs: []requirement{machines, severalNodes}, play: forgetfulMachine},
 	{name: "last-state-unsynced", shortSize: 3, needs: []requirement{machines, allOnAll}, play: lastStateUnsynced},
@@ -149,7 +150,7 @@ func twoShortOutages(w *world) {
 	for n, i := range twoReplicas(w) {
 		w.hang(i)
 		w.awaitDown(i)
-		if n == 1 && w.feature.hasHooks { // Tables catch up from the log, which is too fast.
+		if n == 1 && w.feature.hasOwnStore() { // Tables catch up from the log, which is too fast.
 			hasOneLeft := func(p *clusterkit.Partition) bool { return p.InSync() == 1 }
 			w.expect(slices.ContainsFunc(w.topology().Partitions, hasOneLeft), "a partition lacks its minimum")
 		}
@@ -238,6 +239,17 @@ func forgetAfterPowerFailure(w *world, dirs ...string) {
 	}
 }
 
+// restoredDisk replaces the data of a node with an older dump after a clean stop. The rest of its DataDir stays, and
+// says that the data is complete.
+func restoredDisk(w *world) {
+	node := w.replicasOfAPartition()[0]
+	restore := w.snapshot(node, w.feature.dataDirs...)
+	w.expectService() // The dump lacks these writes.
+	w.stop(node)
+	restore()
+	w.start(node)
+}
+
 var threeNodes = nodes(3, 3, "the stale replica is replaced, or no third one exists")
 
 // olderThanLearner is a power failure after which a stale replica and an in-sync one with an even older disk return
@@ -302,7 +314,7 @@ func slowNode(w *world) {
 // distantNode puts one follower 80 ms away. The operator's work must still finish: a verification, a split,
 // and the replacement of a near node.
 func distantNode(w *world) {
-	if w.feature.hasHooks && w.size == defaultReplicationFactor {
+	if w.feature.hasOwnStore() && w.size == defaultReplicationFactor {
 		// By default the distant store would be out. No other node could replace it, so the drain would wait for it.
 		w.deploySlowStoreThreshold(time.Second)
 		defer w.deploySlowStoreThreshold(0)
@@ -318,7 +330,7 @@ func distantNode(w *world) {
 	w.excuseInterruptedRequests(delay) // The lease has grown since, so no later call may fail.
 	if w.feature.hasTables || w.feature.hasMachines {
 		verifyTables(w)
-		// A hookStore would abort the split, as the manual says: its writes wait more than 150 ms for that node.
+		// A recordStore would abort the split, as the manual says: its writes wait more than 150 ms for that node.
 		w.splitAfterMoves()
 	}
 	w.add(1)

@@ -7,6 +7,7 @@ import (
 	"strings"
 	"sync/atomic"
 	"testing"
+	"time"
 
 	"github.com/skshohagmiah/clusterkit"
 	"github.com/skshohagmiah/clusterkit/replica"
@@ -32,6 +33,14 @@ var features = []feature{
 	{
 		name: "volatile-hooks", storage: clusterkit.StorageVolatile, hasHooks: true,
 		declare: declareVolatileStore, check: compareStores,
+	},
+	{
+		name: "durable-backend", dataDirs: []string{recordsDir}, hasBackend: true,
+		declare: declareDurableBackend, check: compareBackends,
+	},
+	{
+		name: "volatile-backend", storage: clusterkit.StorageVolatile, hasBackend: true,
+		declare: declareVolatileBackend, check: compareBackends,
 	},
 	{name: "jobs", storage: clusterkit.StorageNone, hasHolders: true, declare: declareJobs, check: expectNoLoss},
 	{name: "locks", dataDirs: []string{tablesDir}, hasHolders: true, declare: declareLocks, check: verifyTables},
@@ -63,6 +72,8 @@ type feature struct {
 	padding int64
 	// hasHooks means that hooks keep the feature's data, and that the smaller release omits OnSplit.
 	hasHooks bool
+	// hasBackend means that package store keeps the feature's data, and that the smaller release is no Splitter.
+	hasBackend bool
 	// hasHolders means that calls need a job or a lock, which resumes up to successorDelay after its partition.
 	hasHolders bool
 	// hasCache means that the releases differ only in a value type, which the topology does not record.
@@ -76,7 +87,18 @@ type feature struct {
 func (f feature) isVolatile() bool { return f.storage == clusterkit.StorageVolatile }
 
 // isStore reports whether the feature's app is a store.
-func (f feature) isStore() bool { return f.hasTables || f.hasMachines || f.hasHooks }
+func (f feature) isStore() bool { return f.hasTables || f.hasMachines || f.hasOwnStore() }
+
+// hasOwnStore reports whether the feature's app is a recordApp.
+func (f feature) hasOwnStore() bool { return f.hasHooks || f.hasBackend }
+
+// replicaLimit returns how long the primary of a recordApp waits for a follower.
+func (f feature) replicaLimit() time.Duration {
+	if f.hasBackend {
+		return backendReplicaLimit
+	}
+	return replicaLimit
+}
 
 // countsRequests reports whether the calls count as load without ReportLoad.
 func (f feature) countsRequests() bool {

@@ -12,10 +12,19 @@ import (
 
 // lateHooks are events in which a store works, but takes long to change its role.
 var lateHooks = []event{
-	{name: "promotion-hangs", shortSize: 3, needs: []requirement{ownStore, spareVote}, play: promotionHangs},
-	{name: "all-promotions-hang", shortSize: 3, needs: []requirement{ownStore, spareVote}, play: allPromotionsHang},
-	{name: "slow-demotion", shortSize: 3, needs: []requirement{ownStore, severalNodes}, play: slowDemotion},
+	{name: "promotion-hangs", shortSize: 3, needs: []requirement{ownHooks, spareVote}, play: promotionHangs},
+	{name: "all-promotions-hang", shortSize: 3, needs: []requirement{ownHooks, spareVote}, play: allPromotionsHang},
+	{name: "slow-demotion", shortSize: 3, needs: []requirement{ownHooks, severalNodes}, play: slowDemotion},
 }
+
+func ownHooks(f feature, size int) string {
+	if f.hasBackend {
+		return "package store changes the roles, and a backend has no method for that"
+	}
+	return ownStore(f, size)
+}
+
+func (w *world) hookStore(node int) *hookStore { return w.cluster.App(node).(*hookStore) }
 
 // hookDelay makes the hook for one role slow.
 type hookDelay struct {

@@ -26,6 +26,7 @@ var storeFailures = []event{
 	{name: "store-blocked", shortSize: 3, needs: []requirement{ownStore, severalNodes}, play: storeLate(time.Hour)},
 	{name: "store-slow", shortSize: 3, needs: []requirement{ownStore, thirdStore}, play: storeLate(slowStore)},
 	{name: "sole-accuser", shortSize: 3, needs: []requirement{ownStore, thirdStore}, play: soleAccuser},
+	{name: "late-write", shortSize: 3, needs: []requirement{ownStore, spareVote}, play: lateWrite},
 }
 
 var (
@@ -35,7 +36,7 @@ var (
 )
 
 func ownStore(f feature, _ int) string {
-	if !f.hasHooks {
+	if !f.hasOwnStore() {
 		return "the feature has no store apart from its node"
 	}
 	return ""
@@ -44,18 +45,22 @@ func ownStore(f feature, _ int) string {
 // probeInterval is how long a program takes to notice that its store has stopped or returned.
 const probeInterval = time.Second
 
-func (w *world) hookStore(node int) *hookStore { return w.cluster.App(node).(*hookStore) }
-
-// setStores stops or starts stores, which their programs then report, as docs/own-storage.md says.
+// setStores stops or starts stores, which their programs then report, as docs/own-storage.md says. Package
+// store does that itself.
 func (w *world) setStores(state clusterkit.Impairment, nodes ...int) {
 	w.t.Helper()
 	w.begin("the stores of %v have the impairment %q", nodes, state)
 	for _, i := range nodes {
-		w.hookStore(i).isDown.Store(state == clusterkit.ImpairmentStoreDown)
+		w.recordStore(i).isDown.Store(state == clusterkit.ImpairmentStoreDown)
 	}
 	time.Sleep(probeInterval)
 	for _, i := range nodes {
-		w.must("ReportImpairment", w.cluster.Node(i).ReportImpairment(w.within(operationLimit), state))
+		if w.feature.hasHooks {
+			w.must("ReportImpairment", w.cluster.Node(i).ReportImpairment(w.within(operationLimit), state))
+		} else {
+			reported := w.topology().Node(nodeID(i)).Impairment
+			w.expect(reported == state, "%s reports the state of its store: it says %q", nodeID(i), reported)
+		}
 	}
 }
 
@@ -71,7 +76,8 @@ func storeDown(w *world) {
 	w.expectService()
 }
 
-// storeDownUnreported has a program without a probe. The other primaries notice that the node misses their writes.
+// storeDownUnreported has a program without a probe, or one that the store fools. The other primaries notice that the
+// node misses their writes.
 func storeDownUnreported(w *world) {
 	w.awaitPrimariesEverywhere()
 	stopStoreUnreported(w)
@@ -106,7 +112,9 @@ func stopStoreUnreported(w *world) {
 	})
 	node := w.replicasOfAPartition()[0]
 	w.begin("the store of %s stops", nodeID(node))
-	w.hookStore(node).isDown.Store(true)
+	w.recordStore(node).foolsProbe.Store(true)
+	defer w.recordStore(node).foolsProbe.Store(false)
+	w.recordStore(node).isDown.Store(true)
 	w.expectService()
 	w.pass(30 * time.Second)
 	w.expectService()
@@ -170,7 +178,7 @@ func replicaStoresDown(w *world) {
 	w.setStores(clusterkit.ImpairmentStoreDown, nodes[1:]...)
 	if w.size == defaultReplicationFactor {
 		w.passWithSuccessors(recoveryLimit)
-		s, key := w.hookStore(nodes[0]), w.load.newKey()
+		s, key := w.recordStore(nodes[0]), w.load.newKey()
 		_, err := s.handle(w.within(callLimit), request{Op: "write", Key: key})
 		w.expect(errors.Is(err, clusterkit.ErrUnavailable), "Write refuses: %v", err)
 		found, err := s.has(w.within(callLimit), key)
@@ -184,15 +192,15 @@ func replicaStoresDown(w *world) {
 
 // storesPauseInTurn lets each store miss writes, and then crashes the node on which most roles have gathered.
 func storesPauseInTurn(w *world) {
-	const pause = 3 * time.Second
+	pause := w.feature.replicaLimit() + 2*time.Second
 	w.load.interval.Store(int64(2 * busyInterval))
 	w.pass(usualInterval)
 	w.copies.areSlow.Store(true) // No replica is back in sync before the next store pauses.
 	for _, i := range w.replicasOfAPartition() {
 		w.begin("the store of %s pauses for %v", nodeID(i), pause)
-		w.hookStore(i).latency.Store(int64(pause))
+		w.recordStore(i).latency.Store(int64(pause))
 		w.pass(pause)
-		w.hookStore(i).latency.Store(0)
+		w.recordStore(i).latency.Store(0)
 	}
 	w.load.interval.Store(int64(usualInterval))
 	w.expect(w.checkInSyncWithout(defaultReplicationFactor) != nil, "a replica has missed a write")
@@ -214,7 +222,7 @@ func storeLate(delay time.Duration) func(*world) {
 	return func(w *world) {
 		node := w.replicasOfAPartition()[1]
 		w.begin("the store of %s responds after %v", nodeID(node), delay)
-		w.hookStore(node).latency.Store(int64(delay))
+		w.recordStore(node).latency.Store(int64(delay))
 		waited, _ := w.countWaitingWrites(10 * time.Second)
 		w.expect(waited > 0, "the first writes wait")
 		waited, total := w.countWaitingWrites(50 * time.Second)
@@ -225,7 +233,7 @@ func storeLate(delay time.Duration) func(*world) {
 		w.expect(100*waited < percent*total, "under %d %% of the writes wait: %d of %d do", percent, waited, total)
 		w.expectNoFailedCall()
 		w.begin("the store of %s recovers", nodeID(node))
-		w.hookStore(node).latency.Store(0)
+		w.recordStore(node).latency.Store(0)
 		w.await("all replicas are back in sync", aMinute, func() error {
 			return w.checkInSyncWithout(min(w.size, defaultReplicationFactor))
 		})
@@ -262,7 +270,7 @@ func (w *world) firewallPrimary() (node int) {
 	w.t.Helper()
 	node = w.replicasOfAPartition()[0]
 	w.begin("the store of %s accepts connections, but cannot open any", nodeID(node))
-	w.hookStore(node).cannotDial.Store(true)
+	w.recordStore(node).cannotDial.Store(true)
 	w.expectService()
 	return node
 }
@@ -272,7 +280,7 @@ func storeCannotDial(w *world) {
 	node := w.firewallPrimary()
 	w.pass(90 * time.Second) // The load checks the health after each failed call.
 	w.expectService()
-	w.hookStore(node).cannotDial.Store(false)
+	w.recordStore(node).cannotDial.Store(false)
 	w.expectService()
 }
 
@@ -284,8 +292,25 @@ func soleAccuser(w *world) {
 	w.expectService()
 	w.passWithSuccessors(20 * time.Second)
 	w.await("the other nodes have taken over", recoveryLimit, func() error { return w.checkTakeover(accuser) })
-	w.hookStore(accuser).cannotDial.Store(false)
+	w.recordStore(accuser).cannotDial.Store(false)
 	w.awaitRecovery(accuser)
+}
+
+// lateWrite keeps a write of a former primary in the network, until its successor has acknowledged a newer value.
+func lateWrite(w *world) {
+	key := w.load.newKey()
+	p, err := w.cluster.Node(w.anyNode()).GetPartition(key)
+	w.must("find a partition", err)
+	former := nodeNumber(p.Primary)
+	w.expectService() // It opens the connections to the followers.
+	w.hang(former)
+	s := w.recordStore(former)
+	_, err = s.handle(w.within(callLimit), request{Op: "write", Key: key, Record: record{Value: "late"}})
+	_, isStored := s.get(key)
+	w.expect(err != nil && isStored, "the write has begun, and has failed: %v", err)
+	w.expectFailover(former)
+	w.must("write the key again", w.load.call(w.load.entryOf(w.anyNode()), key))
+	w.resume()
 }
 
 func allStoresDown(w *world) {
@@ -299,15 +324,16 @@ func allStoresDown(w *world) {
 // the source of the others. The program does not use the store until it has reported the loss.
 func storeRestartsEmpty(w *world) {
 	node := w.replicasOfAPartition()[0]
-	s := w.hookStore(node)
+	s := w.recordStore(node)
 	w.begin("the store of %s restarts empty", nodeID(node))
 	s.isDown.Store(true)
 	for _, p := range w.topology().Partitions {
-		for key := range s.partition(p.Index) {
-			s.remove(key)
-		}
+		s.removePartition(p.Index)
 	}
-	w.must("ReportDataLoss", s.node.ReportDataLoss(w.within(operationLimit)))
+	s.remove(bookmarkKey)
+	if w.feature.hasHooks { // Package store misses its bookmark.
+		w.must("ReportDataLoss", s.node.ReportDataLoss(w.within(operationLimit)))
+	}
 	if w.size == 1 {
 		w.ledger.destroyAll()
 	}

@@ -66,6 +66,8 @@ type world struct {
 	unsound map[int]bool
 	// killed has the process.isKilled of each node.
 	killed sync.Map
+	// apps has the app of each node. Unlike Cluster.App, it is valid while the node starts.
+	apps sync.Map
 	// addresses has a unique name for the *ClusterKit of each process, including those that have ended.
 	addresses sync.Map
 	// monitor is nil unless the test is about alerts.
@@ -103,11 +105,13 @@ func (w *world) declare(node *clusterkit.ClusterKit) app {
 	isKilled := new(atomic.Bool)
 	w.killed.Store(i, isKilled)
 	defer w.addresses.Store(node, fmt.Sprintf("%s@%v", nodeID(i), w.now()))
-	return w.feature.declare(process{
+	a := w.feature.declare(process{
 		t: w.t, node: node, dataDir: w.cluster.DataDir(i), release: w.releases[i], database: &w.database,
 		lateSaves: &w.lateSaves, savesInJobs: w.savesInJobs,
 		holders: w.holders, copies: &w.copies, isKilled: isKilled, build: w.build, padding: w.feature.padding,
 	})
+	w.apps.Store(i, a)
+	return a
 }
 
 func (w *world) configure(i int, options *clusterkit.Options) {
@@ -117,6 +121,9 @@ func (w *world) configure(i int, options *clusterkit.Options) {
 	options.Withdraw = w.withdraw
 	options.SlowStoreThreshold = w.slowStoreThreshold
 	options.Network = slowNetwork{Network: options.Network, copies: &w.copies}
+	if w.feature.hasBackend {
+		options.Network = backendNetwork{Network: options.Network, world: w, node: i}
+	}
 	options.Zone = w.zones[i]
 	options.ForwardOnly, options.NonVoter = w.webPods[i], w.webPods[i]
 	handler := slog.NewTextHandler(&w.log, &slog.HandlerOptions{Level: slog.LevelWarn})
