@@ -261,6 +261,9 @@ func olderThanLearner(w *world) {
 	for range 3 {
 		w.expectService()
 	}
+	if w.feature.hasBackend {
+		w.pass(time.Second) // A dump from the last half second passes for the database, as store.Bookmarker says.
+	}
 	w.kill(stale)
 	w.expectService()
 	w.kill(complete, forgetful)

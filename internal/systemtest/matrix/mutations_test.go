@@ -24,7 +24,11 @@ type mutation struct {
 // edit replaces the only occurrence of correct in a file of the module.
 type edit struct{ file, correct, defective string }
 
-const lostWrites = `acknowledged writes are lost although a node had them`
+const (
+	lostWrites = `acknowledged writes are lost although a node had them`
+	// staleReplica is the symptom of a replica that lacks a write, whether or not it has become the primary.
+	staleReplica = `(lacks the acknowledged key|` + lostWrites + `)`
+)
 
 // mutations are the known defects. Their cells are part of the short run, so CI finds them too.
 var mutations = []mutation{
@@ -61,7 +65,7 @@ var mutations = []mutation{
 	{
 		defect: "a store is readmitted although a power failure has cost it writes",
 		edits:  []edit{{"raftstore/fsm/readmit.go", "r.Position == primary.Position &&", ""}},
-		cell:   "durable-hooks/forgetful-disk/3-nodes", symptom: "lacks the acknowledged key|" + lostWrites,
+		cell:   "durable-hooks/forgetful-disk/3-nodes", symptom: staleReplica,
 	},
 	{
 		defect: "requests do not count as load",
@@ -293,6 +297,34 @@ var mutations = []mutation{
 		defect: "nothing checks the build that follows a new checksum version",
 		edits:  []edit{{"replica/internal/machine/verdict/survey.go", "return Baseline", "return Uncompared"}},
 		cell:   "memory-machines/rollout-during-trial/2-nodes", symptom: "want only the first",
+	},
+	{
+		defect: "a catch-up has the newest change first",
+		edits:  []edit{{"store/history.go", "slices.Reverse(missed)", ""}},
+		cell:   "durable-backend/hang-follower/3-nodes", symptom: staleReplica,
+	},
+	{
+		defect: "a replica accepts the change of a former primary",
+		edits:  []edit{{"store/follower.go", "m.to.Epoch < max(p.epoch, known.Epoch)", "false"}},
+		cell:   "durable-backend/late-write/3-nodes", symptom: staleReplica,
+	},
+	{
+		defect: "a learner drops the changes that it has held back",
+		edits:  []edit{{"store/backlog.go", "b.count++", ""}},
+		cell:   "durable-backend/drain/3-nodes", symptom: staleReplica,
+	},
+	{
+		defect: "the position of a replica ignores a gap",
+		edits:  []edit{{"store/position.go", "hasSucceeded && s.from == p.complete", "hasSucceeded"}},
+		cell:   "durable-backend/store-cannot-dial/3-nodes", symptom: staleReplica,
+	},
+	{
+		defect: "a node trusts its positions although the database has an older bookmark",
+		edits: []edit{{
+			"store/bookmark.go", "switch found := parseBookmark(text); {",
+			"if last != nil { last.Bookmark = parseBookmark(text) }; switch found := parseBookmark(text); {",
+		}},
+		cell: "durable-backend/restored-disk/3-nodes", symptom: staleReplica,
 	},
 }
 

@@ -186,7 +186,12 @@ func removeLastInSync(w *world) {
 	w.start(stale, newer)
 	w.awaitDown(last)
 	w.pass(3 * time.Second)
-	w.expect(w.primaryCounts()[""] > 0, "a partition waits for %s", nodeID(last))
+	if w.feature.hasBackend { // It reports no positions, so an election needs no second replica.
+		w.expect(w.primaryCounts()[nodeID(newer)] == len(w.topology().Partitions),
+			"%s, which has missed no write, leads all partitions", nodeID(newer))
+	} else {
+		w.expect(w.primaryCounts()[""] > 0, "a partition waits for %s", nodeID(last))
+	}
 	w.removeByForce(last)
 	endOutage()
 	w.start(last)
