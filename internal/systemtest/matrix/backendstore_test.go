@@ -121,6 +121,9 @@ func (s *backendStore) Apply(ctx context.Context, changes []ckstore.Change) erro
 		return err
 	}
 	for _, c := range changes {
+		if err := s.admit(string(c.Data)); err != nil {
+			return err
+		}
 		s.set(c.Key, record{Value: string(c.Data), Partition: c.Partition})
 	}
 	return nil

@@ -25,6 +25,7 @@
 //   - A faulty build of a state machine halts its rollout, and its rollback needs no operator.
 //   - A query of all partitions finds each acknowledged key exactly once, or fails.
 //   - No Write or Read runs on a store before its hook has promoted it.
+//   - Package store never overlaps two changes of a partition, and drops the partitions that a node has given up.
 //   - A job or a lock has one holder, and its tokens rise. A failure that leaves a quorum interrupts none elsewhere.
 //   - With a quorum, all partitions accept calls again within recoveryLimit, and without an operator.
 //   - A node does not report "healthy" while its calls fail, and GET /failovers does not understate an outage.

@@ -203,7 +203,7 @@ func (s *hookStore) position(partition int) (epoch, sequence uint64) {
 func (s *hookStore) putFenced(key string, r record) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if err := s.ping(); err != nil {
+	if err := s.admit(r.Value); err != nil {
 		return err
 	}
 	if r.Epoch < s.highestEpochs[r.Partition] {

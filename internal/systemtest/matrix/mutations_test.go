@@ -316,7 +316,7 @@ var mutations = []mutation{
 	{
 		defect: "the position of a replica ignores a gap",
 		edits:  []edit{{"store/position.go", "hasSucceeded && s.from == p.complete", "hasSucceeded"}},
-		cell:   "durable-backend/store-cannot-dial/3-nodes", symptom: staleReplica,
+		cell:   "durable-backend/one-write-missed/3-nodes", symptom: staleReplica,
 	},
 	{
 		defect: "a node trusts its positions although the database has an older bookmark",

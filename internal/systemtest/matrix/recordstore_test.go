@@ -45,6 +45,8 @@ type recordStore struct {
 	isDown atomic.Bool
 	// foolsProbe lets the bookmark of a backendStore be read although the store is down, as on a full disk.
 	foolsProbe atomic.Bool
+	// refusedValue makes the store fail the writes of one value.
+	refusedValue atomic.Pointer[string]
 	// cannotDial is a firewall that blocks the connections that this store opens, but not those that it accepts.
 	cannotDial atomic.Bool
 	// latency is the time.Duration for which the requests of other stores wait.
@@ -193,6 +195,14 @@ func (s *recordStore) ping() error {
 		return errors.New("the store refuses connections")
 	}
 	return nil
+}
+
+// admit returns nil if the store can write a value.
+func (s *recordStore) admit(value string) error {
+	if refused := s.refusedValue.Load(); refused != nil && *refused == value {
+		return errors.New("the store has failed to write the value")
+	}
+	return s.ping()
 }
 
 // moveKeys splits a partition.

@@ -23,10 +23,14 @@ var storeFailures = []event{
 	{name: "store-stays-down", shortSize: 5, needs: []requirement{ownStore, spareNode}, play: storeStaysDown},
 	{name: "next-store-down", shortSize: 3, needs: []requirement{ownStore, onlyThree}, play: nextStoreDown},
 	{name: "stores-pause-in-turn", shortSize: 3, needs: []requirement{ownStore, spareVote}, play: storesPauseInTurn},
-	{name: "store-blocked", shortSize: 3, needs: []requirement{ownStore, severalNodes}, play: storeLate(time.Hour)},
+	{
+		name: "store-blocked", shortSize: 3, needs: []requirement{ownStore, severalNodes, shortWaits},
+		play: storeLate(time.Hour),
+	},
 	{name: "store-slow", shortSize: 3, needs: []requirement{ownStore, thirdStore}, play: storeLate(slowStore)},
 	{name: "sole-accuser", shortSize: 3, needs: []requirement{ownStore, thirdStore}, play: soleAccuser},
 	{name: "late-write", shortSize: 3, needs: []requirement{ownStore, spareVote}, play: lateWrite},
+	{name: "one-write-missed", shortSize: 3, needs: []requirement{ownStore, severalNodes}, play: oneWriteMissed},
 }
 
 var (
@@ -38,6 +42,13 @@ var (
 func ownStore(f feature, _ int) string {
 	if !f.hasOwnStore() {
 		return "the feature has no store apart from its node"
+	}
+	return ""
+}
+
+func shortWaits(f feature, size int) string {
+	if size == 2 && f.replicaLimit() >= callLimit {
+		return "no other follower shows that this one is late, so each write waits for it as long as a call may last"
 	}
 	return ""
 }
@@ -311,6 +322,33 @@ func lateWrite(w *world) {
 	w.expectFailover(former)
 	w.must("write the key again", w.load.call(w.load.entryOf(w.anyNode()), key))
 	w.resume()
+}
+
+// oneWriteMissed makes a follower fail one write of a partition, and store those that are in flight behind it.
+func oneWriteMissed(w *world) {
+	p := w.topology().Partitions[0]
+	e := w.load.entryOf(nodeNumber(p.Primary))
+	var keys []string
+	for len(keys) < burstSize {
+		key := w.load.newKey()
+		if found, err := e.node.GetPartition(key); err == nil && found.Index == p.Index {
+			keys = append(keys, key)
+		}
+	}
+	isFollower := func(r clusterkit.Replica) bool { return r.Node != p.Primary }
+	follower, missed := p.Replicas[slices.IndexFunc(p.Replicas, isFollower)].Node, keys[len(keys)/2]
+	s := w.recordStore(nodeNumber(follower))
+	w.begin("the store of %s refuses %s", follower, missed)
+	s.refusedValue.Store(&missed)
+	var calls sync.WaitGroup
+	for _, key := range keys {
+		calls.Go(func() { _ = w.load.call(e, key) }) // It records its own failure.
+	}
+	calls.Wait()
+	value, _ := s.get(missed)
+	w.expect(value != missed, "%s has missed the write", follower)
+	s.refusedValue.Store(nil)
+	w.expectNoFailedCall()
 }
 
 func allStoresDown(w *world) {
