@@ -63,7 +63,7 @@ func (c *backendConn) Write(b []byte) (int, error) {
 	if c.network.storeOf(c.network.node).cannotDial.Load() {
 		return 0, errFirewall
 	}
-	for began := time.Now(); ; { // The latency may end meanwhile.
+	for began := time.Now(); ; { // The latency may end during the wait.
 		remaining := time.Duration(stream.target.latency.Load()) - time.Since(began)
 		if remaining <= 0 || !wakeup.Sleep(c.lifetime, min(remaining, pollInterval)) {
 			break

@@ -8,6 +8,7 @@ import (
 	"io"
 	"path/filepath"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/skshohagmiah/clusterkit"
@@ -30,6 +31,8 @@ const (
 type backendStore struct {
 	*recordStore
 	replicated *ckstore.Store
+	// hangs makes Apply, Save, Load and Drop wait.
+	hangs atomic.Bool
 	// changing has the partitions for which Apply, Load, Drop or Split runs.
 	changing sync.Map
 }
@@ -45,12 +48,12 @@ func declareVolatileBackend(p process) app { return newBackendStore(p, "") }
 
 func newBackendStore(p process, dir string) *backendStore {
 	s := &backendStore{recordStore: newRecordStore(p, dir)}
-	var backend ckstore.Backend = splittingBackend{s}
+	var declared ckstore.Backend = splittingBackend{s}
 	if p.release == smallerRelease {
-		backend = s
+		declared = s
 	}
 	var err error
-	s.replicated, err = ckstore.New(p.node, backend, ckstore.Options{HistoryBytes: 1 << 20})
+	s.replicated, err = ckstore.New(p.node, declared, ckstore.Options{HistoryBytes: 1 << 20})
 	panicOn(err)
 	s.listen(s.handleWithPackage)
 	return s
@@ -103,6 +106,11 @@ func (s *backendStore) beginChange(method string, partition int) (end func()) {
 
 // work lets the duration of a method pass. It fails if the store is down by then.
 func (s *backendStore) work(ctx context.Context, duration time.Duration) error {
+	for s.hangs.Load() {
+		if !wakeup.Sleep(ctx, pollInterval) {
+			return ctx.Err()
+		}
+	}
 	if !wakeup.Sleep(ctx, duration) {
 		return ctx.Err()
 	}

@@ -10,18 +10,26 @@ import (
 	"github.com/skshohagmiah/clusterkit/topology"
 )
 
-// lateHooks are events in which a store works, but takes long to change its role.
+// lateHooks are events in which a store works, but takes long to change its role or its data.
 var lateHooks = []event{
 	{name: "promotion-hangs", shortSize: 3, needs: []requirement{ownHooks, spareVote}, play: promotionHangs},
 	{name: "all-promotions-hang", shortSize: 3, needs: []requirement{ownHooks, spareVote}, play: allPromotionsHang},
 	{name: "slow-demotion", shortSize: 3, needs: []requirement{ownHooks, severalNodes}, play: slowDemotion},
+	{name: "backend-hangs", shortSize: 3, needs: []requirement{backend, severalNodes}, play: backendHangs},
 }
 
 func ownHooks(f feature, size int) string {
 	if f.hasBackend {
-		return "package store changes the roles, and a backend has no method for that"
+		return "package store changes the roles, and a backend has no method for that; see the event backend-hangs"
 	}
 	return ownStore(f, size)
+}
+
+func backend(f feature, _ int) string {
+	if !f.hasBackend {
+		return "the feature does not use package store"
+	}
+	return ""
 }
 
 func (w *world) hookStore(node int) *hookStore { return w.cluster.App(node).(*hookStore) }
@@ -89,4 +97,19 @@ func slowDemotion(w *world) {
 	w.settle()
 	w.drain(node)
 	w.leave(node)
+}
+
+// backendHangs blocks all methods of a backend except for those of its bookmark, as a lock on a table would. The calls
+// take effect in the end, long after another primary has acknowledged newer changes.
+func backendHangs(w *world) {
+	node := w.replicasOfAPartition()[0]
+	s := w.cluster.App(node).(*backendStore)
+	w.begin("the backend of %s hangs", nodeID(node))
+	s.hangs.Store(true)
+	w.await("the other nodes have taken over", takeoverLimit, func() error { return w.checkTakeover(node) })
+	w.expectService()
+	w.pass(aMinute)
+	w.begin("the backend of %s continues", nodeID(node))
+	s.hangs.Store(false)
+	w.expectService()
 }
