@@ -294,7 +294,8 @@ func compareStores(w *world) {
 		w.must("find a partition", err)
 		for _, i := range w.cluster.Running() {
 			if value, _ := w.recordStore(i).get(key); value != key && p.Replica(nodeID(i)) != nil {
-				w.fatalf("the replica of %s on %s lacks the acknowledged key %s: it has %q", p.ID, nodeID(i), key, value)
+				w.fatalf("the replica of %s on %s lacks the acknowledged key %s: it has %q",
+					p.ID, nodeID(i), key, value)
 			}
 		}
 	}
