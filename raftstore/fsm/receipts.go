@@ -30,5 +30,5 @@ func WithoutReceipts(t *topology.Topology) *topology.Topology {
 // appendReceipt adds r to an unpublished topology, and evicts the oldest receipt if the list is full.
 func appendReceipt(t *topology.Topology, r topology.Receipt) {
 	kept := t.Receipts[max(0, len(t.Receipts)-maxReceipts+1):] // leaves room for r
-	t.Receipts = append(slices.Clone(kept), r)
+	t.Receipts = slices.Concat(kept, []topology.Receipt{r})
 }
