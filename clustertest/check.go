@@ -103,9 +103,10 @@ func checkStore[A any](t *testing.T, store Store[A], options ...Option) error {
 	if store.Promise > SurvivesPlannedChanges {
 		return fmt.Errorf("the promise is %d: use SurvivesFailures or SurvivesPlannedChanges", store.Promise)
 	}
-	noTimer := func(_ int, o *clusterkit.Options) { o.MinCopyTime = -1 }
-	options = append([]Option{noTimer}, options...)
-	check := func(t *testing.T) error { return newChecker(t, store, options).run() }
+	check := func(t *testing.T) error {
+		c := newChecker(t, store, options)
+		return c.run(c.schedule())
+	}
 	if store.RealTime || inBubble(time.Now()) {
 		return check(t)
 	}

@@ -75,13 +75,13 @@ func (c *checker[A]) lastStep() time.Duration {
 // choosePartition prefers the partitions that are moving or being copied.
 func (c *checker[A]) choosePartition() int {
 	var changing []int
-	for _, p := range c.latest().Partitions {
+	for _, p := range c.usedPartitions() {
 		if p.Move != nil || hasLearner(p) {
 			changing = append(changing, p.Index)
 		}
 	}
 	if len(changing) == 0 || random(4) == 0 {
-		return random(len(c.keys))
+		return pick(c.used)
 	}
 	return pick(changing)
 }
@@ -158,7 +158,12 @@ func (c *checker[A]) write(node int, key, value string) {
 
 // insist repeats a request to a healthy cluster until it succeeds, and otherwise fails the check.
 func (c *checker[A]) insist(request operation) {
-	request.node = pick(c.nodes())
+	c.insistAt(pick(c.nodes()), request)
+}
+
+// insistAt is like insist, and tries the given node first.
+func (c *checker[A]) insistAt(node int, request operation) {
+	request.node = node
 	deadline := c.now() + refusalTimeout
 	for failures := 1; c.ctx.Err() == nil; failures++ {
 		o := c.do(request)

@@ -29,6 +29,8 @@ const (
 	calm eventKind = iota
 	// planned is a change that every store must survive.
 	planned
+	// targeted is a planned change that looks for one fault with requests of its own, so it needs no clients or audit.
+	targeted
 	// failure affects one node or its links.
 	failure
 	// outage kills all nodes.
@@ -63,6 +65,7 @@ func (c *checker[A]) schedule() []scheduledEvent {
 	events := []scheduledEvent{
 		{event{"clients use a healthy cluster", calm, ""}, c.fill},
 		{event{"the primary roles move", planned, ruleOwnKey}, c.moveRoles},
+		{event{"partition 1 moves, and partition 10 stays", targeted, rulePrefix}, c.movePrefix},
 		{event{"a node joins", planned, ""}, c.join},
 		{event{"a node leaves", planned, ""}, c.leave},
 		{event{"a rolling restart", planned, ""}, c.restartInTurn},
@@ -79,12 +82,17 @@ func (c *checker[A]) schedule() []scheduledEvent {
 	if !slices.ContainsFunc(c.latest().Nodes, isVolatile) {
 		events = append(events, scheduledEvent{event{"all nodes crash", outage, ruleStorage}, c.crashAll})
 	}
-	return events
+	return append(events,
+		scheduledEvent{event{"clients read all keys again", targeted, ""}, c.readAuditedKeys},
+		scheduledEvent{event{"a node hears late that it is the primary", targeted, ruleForwardOnce}, c.checkForwarding},
+		// This event is the last, because the large partition would slow the others.
+		scheduledEvent{event{"a large partition moves", targeted, ruleCopyAll}, c.moveLargePartition},
+	)
 }
 
 func (c *checker[A]) fill() {
 	c.eachPartition(func(partition int) {
-		for n := 0; n <= firstKeys/len(c.keys) && c.ctx.Err() == nil; n++ {
+		for n := 0; n <= firstKeys/len(c.used) && c.ctx.Err() == nil; n++ {
 			key := c.newKey(partition)
 			c.insist(operation{key: key, value: c.newValue()})
 			c.insist(operation{key: key, isRead: true})
@@ -156,7 +164,7 @@ func (c *checker[A]) moveUnnoticed() {
 	for _, late := range without(c.nodes(), leader) {
 		c.step("%s hears of changes %v late", nodeID(late), topologyLag)
 		c.cluster.network.SetLink(nodeIP(leader), nodeIP(late), simnet.Link{Delay: topologyLag})
-		for _, p := range c.latest().Partitions {
+		for _, p := range c.usedPartitions() {
 			targets := slices.DeleteFunc(c.nodes(), func(i int) bool { return holds(p, nodeID(i)) })
 			sources := slices.DeleteFunc(without(c.nodes(), late), func(i int) bool { return !holds(p, nodeID(i)) })
 			if p.Primary == nodeID(late) && len(targets) > 0 && len(sources) > 0 {
@@ -213,7 +221,7 @@ func (c *checker[A]) crash() {
 }
 
 func (c *checker[A]) isolate() {
-	p := pick(c.latest().Partitions)
+	p := pick(c.usedPartitions())
 	node := c.nodeOrAny(p.Primary)
 	c.step("%s is cut off from all other nodes", nodeID(node))
 	c.cluster.Partition(node)
@@ -245,7 +253,7 @@ func (c *checker[A]) crashDuringJoin() {
 	c.slowLinks()
 	c.start(c.cluster.Len())
 	_ = poll(c.ctx, maxSlowDuration, func(context.Context) error {
-		partitions := c.latest().Partitions
+		partitions := c.usedPartitions()
 		copying := slices.IndexFunc(partitions, hasLearner)
 		if copying < 0 {
 			return errors.New("no copy is in progress")
@@ -265,11 +273,14 @@ func (c *checker[A]) crashAll() {
 	c.start(nodes...)
 }
 
+func (c *checker[A]) readAuditedKeys() {
+	c.eachPartition(func(partition int) { c.readAll(c.keys[partition].audited) })
+}
+
 // checkForwarding moves a primary role to a node that hears of it late, so that two nodes each take the other for the
 // primary. A request that they pass back and forth loses no data, but holds one more connection with each hop.
 func (c *checker[A]) checkForwarding() {
-	c.begin(event{"a node hears late that it is the primary", planned, ruleForwardOnce})
-	for _, p := range c.latest().Partitions {
+	for _, p := range c.usedPartitions() {
 		from := c.nodeOrAny(p.Primary)
 		to := slices.DeleteFunc(without(c.followers(), from), func(i int) bool { return !holds(p, nodeID(i)) })
 		if from != c.leader() && len(to) > 0 {

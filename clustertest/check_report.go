@@ -30,7 +30,10 @@ const (
 	ruleMergeCopy   rule = "A copy must keep the newer values and tombstones that have overtaken it, " +
 		"and its source must first call WaitVersion." + sectionCopy
 	ruleCopyDeletes rule = "A copy must remove the keys that the primary has deleted." + sectionCopy
-	ruleStorage     rule = "Say what survives a restart: store each write on disk before you acknowledge it, " +
+	ruleCopyAll     rule = "A copy must have every row of its partition, so continue after the first page." + sectionCopy
+	rulePrefix      rule = "Copy and delete only the rows of one partition. The key prefix \"1\" also matches " +
+		"partition 10, so end it with a separator." + sectionCopy
+	ruleStorage rule = "Say what survives a restart: store each write on disk before you acknowledge it, " +
 		"or set StorageVolatile (here: pass clustertest.Volatile)." + sectionYourself
 )
 
@@ -85,6 +88,9 @@ func (a anomaly) probableRules() (rules []rule) {
 	if missed == nil {
 		return nil
 	}
+	if e.kind == targeted && e.tests != "" {
+		return []rule{e.tests}
+	}
 	suspect := func(r rule, hasEvidence bool) {
 		if hasEvidence && r != "" && !slices.Contains(rules, r) {
 			rules = append(rules, r)
@@ -106,6 +112,7 @@ func (a anomaly) probableRules() (rules []rule) {
 	suspect(ruleMergeCopy, anyWrite((*operation).overlapsCopy))
 	suspect(ruleCopyDeletes, missed.value == absent && wasOut)
 	suspect(ruleFinishCopy, neededCopy)
+	suspect(ruleCopyAll, neededCopy)
 	suspect(ruleOwnKey, anyWrite(func(o *operation) bool { return o.before.Epoch != o.after.Epoch }))
 	suspect(ruleOrder, missed.isRead)
 	suspect(e.tests, true)

@@ -20,6 +20,8 @@ import (
 const (
 	// checkedNodes is one more than the replicas of a partition, so that requests also reach a node without the key.
 	checkedNodes = 4
+	// checkedPartitions is the lowest count at which the number of one partition begins with that of another.
+	checkedPartitions = 11
 	// settleTimeout leaves time for slow copies after the 90 s for which a node that keeps failing delays moves.
 	settleTimeout = 5 * time.Minute
 	// moveTimeout is longer than the default Failover.RoleChangeTimeout.
@@ -34,6 +36,8 @@ type checker[A any] struct {
 	store   Store[A]
 	cluster *Cluster[A]
 	locator ring.Locator
+	// used has the partitions that get keys, in ascending order.
+	used []int
 	// ctx ends with the first failure, which is its cause. All waits then return immediately.
 	ctx    context.Context
 	cancel context.CancelCauseFunc
@@ -68,9 +72,10 @@ type partitionKeys struct {
 }
 
 func newChecker[A any](t *testing.T, store Store[A], options []Option) *checker[A] {
+	defaults := func(_ int, o *clusterkit.Options) { o.MinCopyTime, o.Config.PartitionCount = -1, checkedPartitions }
 	c := &checker[A]{
 		store:     store,
-		cluster:   NewCluster(t, checkedNodes, store.Setup, options...),
+		cluster:   NewCluster(t, checkedNodes, store.Setup, append([]Option{defaults}, options...)...),
 		serving:   make(map[int]*process[A]),
 		histories: make(map[string]history),
 	}
@@ -84,6 +89,7 @@ func newChecker[A any](t *testing.T, store Store[A], options []Option) *checker[
 		t.Fatalf("clustertest: locate keys: %v", err)
 	}
 	c.keys = make([]partitionKeys, len(c.topology.Partitions))
+	c.used = partitionsToUse(len(c.topology.Partitions))
 	for i := range checkedNodes {
 		c.serving[i] = c.cluster.process(i)
 	}
@@ -93,26 +99,44 @@ func newChecker[A any](t *testing.T, store Store[A], options []Option) *checker[
 	return c
 }
 
-func (c *checker[A]) run() error {
+// partitionsToUse leaves some of the check's own partitions empty, because the audits take most of a run's time.
+// It uses all partitions if the test has chosen another count.
+func partitionsToUse(count int) (used []int) {
+	if count == checkedPartitions {
+		return []int{0, prefixPartition, 2, 3, 9, prefixedPartition}
+	}
+	for partition := range count {
+		used = append(used, partition)
+	}
+	return used
+}
+
+func (c *checker[A]) run(events []scheduledEvent) error {
 	defer func() { c.kill(c.nodes()...) }()
-	for _, scheduled := range c.schedule() {
+	for _, scheduled := range events {
 		c.begin(scheduled.event)
-		c.withClients(func() {
+		if scheduled.kind == targeted {
 			scheduled.cause()
-			c.cluster.Heal()
-			c.settle()
-		})
-		c.forgetLostKeys()
-		c.step("the cluster is healthy; each replica becomes the primary in turn, to be read")
-		c.eachPartition(c.audit)
+		} else {
+			c.runAndAudit(scheduled.cause)
+		}
 		c.settle()
 		if c.ctx.Err() != nil {
-			return context.Cause(c.ctx)
+			break
 		}
 	}
-	c.eachPartition(func(partition int) { c.readAll(c.keys[partition].audited) })
-	c.checkForwarding()
 	return context.Cause(c.ctx)
+}
+
+func (c *checker[A]) runAndAudit(cause func()) {
+	c.withClients(func() {
+		cause()
+		c.cluster.Heal()
+		c.settle()
+	})
+	c.forgetLostKeys()
+	c.step("the cluster is healthy; each replica becomes the primary in turn, to be read")
+	c.eachPartition(c.audit)
 }
 
 func (c *checker[A]) begin(e event) {
@@ -193,17 +217,24 @@ func (c *checker[A]) rotatePrimary(partition int, visit func()) {
 
 // movePrimary reports whether it has made a replica the primary. The cluster may refuse, as for a suspended node.
 func (c *checker[A]) movePrimary(partition int, to string) bool {
+	p := c.move(partition, "", to)
+	return p.Move == nil && p.Primary == to
+}
+
+// move asks for a move, as Admin.MovePartition does, waits for its end, and returns the partition's new state.
+func (c *checker[A]) move(partition int, from, to string) *clusterkit.Partition {
 	node := c.cluster.Node(c.nodeOrAny(c.latest().Partitions[partition].Primary))
 	current := func() *clusterkit.Partition { return node.Snapshot().Partitions[partition] }
-	if node.Admin().MovePartition(c.ctx, current().ID, "", to) != nil {
-		return false
+	if node.Admin().MovePartition(c.ctx, current().ID, from, to) != nil {
+		return current()
 	}
-	return poll(c.ctx, moveTimeout, func(context.Context) error {
+	_ = poll(c.ctx, moveTimeout, func(context.Context) error { // settle reports a move that never ends.
 		if current().Move != nil {
 			return errors.New("the partition is moving")
 		}
 		return nil
-	}) == nil && current().Primary == to
+	})
+	return current()
 }
 
 func (c *checker[A]) unpin(p *clusterkit.Partition) {
@@ -215,7 +246,7 @@ func (c *checker[A]) unpin(p *clusterkit.Partition) {
 
 func (c *checker[A]) eachPartition(f func(partition int)) {
 	var calls sync.WaitGroup
-	for partition := range c.keys {
+	for _, partition := range c.used {
 		calls.Go(func() { f(partition) })
 	}
 	calls.Wait()
@@ -249,6 +280,15 @@ func (c *checker[A]) latest() *clusterkit.Topology {
 		}
 	}
 	return c.topology
+}
+
+// usedPartitions returns the latest state of the partitions that get keys.
+func (c *checker[A]) usedPartitions() (used []*clusterkit.Partition) {
+	all := c.latest().Partitions
+	for _, partition := range c.used {
+		used = append(used, all[partition])
+	}
+	return used
 }
 
 // nodes returns the nodes that the clients call, in ascending order.

@@ -3,6 +3,7 @@ package clustertest
 import (
 	"context"
 	"errors"
+	"slices"
 	"strings"
 	"sync"
 	"testing"
@@ -24,6 +25,16 @@ func skipInShortRaceRun(t *testing.T) {
 	if bubble.RaceEnabled && testing.Short() {
 		t.Skip("the race detector makes each check slow, so a short run has only one")
 	}
+}
+
+// checkRule is like checkStore. To save time, it runs only the first event and those that are made to test a rule.
+func checkRule[A any](t *testing.T, store Store[A], r rule) error {
+	return inVirtualTime(t, stallTimeout, func(t *testing.T) error {
+		c := newChecker(t, store, nil)
+		return c.run(slices.DeleteFunc(c.schedule(), func(e scheduledEvent) bool {
+			return e.kind != calm && e.tests != r
+		}))
+	})
 }
 
 // After a change of the check, run this test with -count 50.
@@ -51,14 +62,20 @@ func TestCheckStore_NamesTheRuleOfEachFault(t *testing.T) {
 		copiesInBackground:  ruleFinishCopy,
 		copyOverwrites:      ruleMergeCopy,
 		movesBetweenLookups: ruleOwnKey,
-		forwardsAgain:       ruleForwardOnce,
 		copyKeepsDeleted:    ruleCopyDeletes,
 		skipsWaitVersion:    ruleMergeCopy,
-		forgetsOnRestart:    ruleStorage,
 		ignoresCopyError:    ruleFinishCopy,
 		ignoresUnknown:      ruleAcknowledge,
+		dropsByPrefix:       rulePrefix,
 	} {
 		t.Run(string(f), func(t *testing.T) { wantFailure(t, checkStore(t, kvStore(f)), string(want)) })
+	}
+	for f, want := range map[fault]rule{ // Only the last events show these faults.
+		forgetsOnRestart: ruleStorage,
+		forwardsAgain:    ruleForwardOnce,
+		copiesOnePage:    ruleCopyAll,
+	} {
+		t.Run(string(f), func(t *testing.T) { wantFailure(t, checkRule(t, kvStore(f), want), string(want)) })
 	}
 }
 

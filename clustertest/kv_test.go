@@ -11,6 +11,9 @@ import (
 	"net/http"
 	"os"
 	"path/filepath"
+	"slices"
+	"strconv"
+	"strings"
 	"sync"
 	"time"
 
@@ -39,12 +42,16 @@ const (
 	forgetsOnRestart fault = "a durable store forgets its data"
 	ignoresCopyError fault = "the error of a copy is ignored"
 	ignoresUnknown   fault = "a write with an unknown outcome is acknowledged"
+	dropsByPrefix    fault = "partition 1 takes partition 10 with it when it leaves"
+	copiesOnePage    fault = "the copy stops after one page"
 )
 
 const (
 	// diskLatency is how long the primary takes to store a change.
 	diskLatency = 5 * time.Millisecond
 	sendTimeout = 2 * time.Second
+	// pageRows is the largest of the usual page sizes.
+	pageRows = 1024
 )
 
 // kv is a replicated map that follows docs/own-storage.md, except for its fault.
@@ -213,7 +220,12 @@ func (s *kv) accept(m message) (err error) {
 func (s *kv) transition(ctx context.Context, t clusterkit.Transition) error {
 	switch {
 	case t.After == clusterkit.RoleNone:
-		s.with(t.Partition, func(own *shard) { clear(own.Rows) })
+		for p := range s.ck.Snapshot().Partitions {
+			hasPrefix := strings.HasPrefix(strconv.Itoa(p), strconv.Itoa(t.Partition))
+			if p == t.Partition || (hasPrefix && s.fault == dropsByPrefix) {
+				s.with(p, func(own *shard) { clear(own.Rows) })
+			}
+		}
 	case t.After == clusterkit.RoleLearner && s.fault != copiesInBackground:
 		if err := s.copy(ctx, t); s.fault != ignoresCopyError {
 			return err
@@ -260,6 +272,11 @@ func (s *kv) fetch(ctx context.Context, m message) (all rows, err error) {
 		return nil, clusterkit.ErrNotPrimary
 	}
 	s.with(m.Partition, func(own *shard) { all = maps.Clone(own.Rows) })
+	if s.fault == copiesOnePage && len(all) > pageRows {
+		for _, key := range slices.Sorted(maps.Keys(all))[pageRows:] {
+			delete(all, key)
+		}
+	}
 	return all, nil
 }
 
