@@ -26,7 +26,8 @@ const (
 //
 // Write, Read and Delete do what a client's request does when it arrives at that node. They are called concurrently,
 // on any node, and must return when ctx is done. A node that does not own the key may forward the request or return an
-// error. The store comes first in their arguments, so that a method expression such as (*KV).Set fits.
+// error; the check follows a [clusterkit.NotPrimaryError] to the primary. So with package store, they only call its
+// Write and Read. The store comes first in their arguments, so that a method expression such as (*KV).Set fits.
 // Keys and values are short and not empty, and consist of letters, digits and hyphens.
 type Store[A any] struct {
 	// Setup opens the store before each start of a node, and registers its hooks, as for [NewCluster]. It keeps its
@@ -41,8 +42,9 @@ type Store[A any] struct {
 
 	// Promise is what the store promises. Default: SurvivesFailures.
 	Promise Promise
-	// Close, if set, is called after a node has stopped or was killed. Use it to release what the end of a process
-	// would, such as the lock of a database file. Calls of the store may still be in flight. Its error is ignored.
+	// Close is called after a node has stopped or was killed. Use it to release what the end of a process would, such
+	// as the lock of a database file. Calls of the store may still be in flight. Its error is ignored.
+	// Default: the method Close() error of A, if there is one.
 	Close func(store A) error
 	// Connect, if set, is called once, before the first request. Use it to create an outside client with
 	// [Cluster.Client] or [Cluster.HTTPClient], for Write, Read and Delete to use. Close that client in t.Cleanup.
@@ -60,10 +62,10 @@ type Store[A any] struct {
 //		}, clustertest.Volatile) // Omit Volatile if the data is on disk.
 //	}
 //
-// It starts four nodes in virtual time, and runs concurrent clients through moves, joins, leaves, a rolling restart,
-// slow and broken links, kills and a lost disk. Unless the nodes are [Volatile], it also kills them all together.
-// After each event it makes each replica the primary in turn, and reads the keys. A run takes seconds. Each run makes
-// other random choices, so "go test -count 20" finds more.
+// It starts four nodes with 11 partitions in virtual time, and runs clients through moves, joins, leaves, a rolling
+// restart, slow and broken links, kills and a lost disk. Unless the nodes are [Volatile], it also kills them all. After
+// each event it makes each replica the primary in turn, and reads the keys. Last, it moves a partition with 1,100 keys.
+// A run takes seconds, and makes random choices, so "go test -count 20" finds more.
 //
 // The test fails if:
 //   - A read misses a write or a delete that was acknowledged before the read began.

@@ -9,6 +9,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/skshohagmiah/clusterkit"
 	"github.com/skshohagmiah/clusterkit/internal/util/wakeup"
 )
 
@@ -29,6 +30,8 @@ const (
 	clientsPerPause = 50
 	// racingWrites is the number of concurrent writes of one key.
 	racingWrites = 3
+	// maxRedirects lets a request reach a primary whose role moves meanwhile.
+	maxRedirects = 2
 )
 
 var errNodeStopped = errors.New("the node has stopped")
@@ -145,7 +148,7 @@ func (c *checker[A]) newKey(partition int) string {
 
 func (c *checker[A]) newValue() string { return fmt.Sprint("value-", c.names.Add(1)) }
 
-// write tries a node, and after an error the primary, because a store need not forward requests.
+// write tries a node, and after an error the primary, because the error may not name it.
 func (c *checker[A]) write(node int, key, value string) {
 	if c.do(operation{key: key, value: value, node: node}).err == nil {
 		return
@@ -232,10 +235,9 @@ func (c *checker[A]) record(request operation) *operation {
 	c.clock++
 	o.began, o.at, o.event = c.clock, c.now(), c.event
 	c.histories[o.key] = append(c.histories[o.key], o)
-	p := c.serving[o.node]
 	c.mu.Unlock()
 
-	result := c.call(p, o)
+	result := c.callAndFollow(o)
 
 	after := c.latest().Partitions[partition]
 	c.mu.Lock()
@@ -254,13 +256,39 @@ type response struct {
 	err   error
 }
 
-// call calls the store of a process, and guards against a hang or a panic.
-func (c *checker[A]) call(p *process[A], o *operation) response {
+// callAndFollow calls the store, and follows a NotPrimaryError to the node that it names. The refused call has had no
+// effect, so it stays out of the history, where a failed delete would excuse the loss of its key forever.
+func (c *checker[A]) callAndFollow(o *operation) response {
+	result := c.call(o, 0)
+	for range maxRedirects {
+		refusal, ok := errors.AsType[*clusterkit.NotPrimaryError](result.err)
+		if !ok || refusal.Primary == nil || errors.Is(result.err, clusterkit.ErrUnknown) {
+			break
+		}
+		primary := c.nodeOrAny(refusal.Primary.ID)
+		c.mu.Lock()
+		o.node = primary
+		c.mu.Unlock()
+		result = c.call(o, refusal.Version)
+	}
+	return result
+}
+
+// call calls the store of a node once that has a topology version, and guards against a hang or a panic.
+func (c *checker[A]) call(o *operation, version uint64) response {
+	c.mu.Lock()
+	p := c.serving[o.node]
+	c.mu.Unlock()
 	if p == nil {
 		return response{err: errNodeStopped}
 	}
 	ctx, cancel := context.WithTimeout(c.ctx, callTimeout)
 	defer cancel()
+	if p.node.Snapshot().Version < version {
+		if err := p.node.WaitVersion(ctx, version); err != nil {
+			return response{err: err}
+		}
+	}
 	done := make(chan response, 1)
 	request := *o
 	var running sync.WaitGroup // A call that does not return in time is abandoned.

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io"
 	"os"
 	"slices"
 	"strings"
@@ -355,10 +356,18 @@ func (c *checker[A]) kill(nodes ...int) {
 	c.mu.Unlock()
 	c.cluster.Kill(nodes...)
 	for _, i := range nodes {
-		if c.store.Close != nil {
-			_ = c.store.Close(c.cluster.App(i)) // A killed process reports nothing.
-		}
+		_ = c.store.close(c.cluster.App(i)) // A killed process reports nothing.
 	}
+}
+
+func (s Store[A]) close(app A) error {
+	if s.Close != nil {
+		return s.Close(app)
+	}
+	if closer, ok := any(app).(io.Closer); ok {
+		return closer.Close()
+	}
+	return nil
 }
 
 func (c *checker[A]) start(nodes ...int) {
