@@ -222,9 +222,12 @@ func (c *checker[A]) explain(read *operation) {
 	}
 	reads.Wait()
 	c.mu.Lock()
-	summary, advice := a.summary(), advise(a.probableRules()...)
+	summary, rules := a.summary(), a.probableRules()
+	if c.hasBackend {
+		rules = a.forBackend(rules)
+	}
 	c.mu.Unlock()
-	c.fail(summary, read, advice)
+	c.fail(summary, read, advise(rules...))
 }
 
 // record makes a request, and adds it to the history of its key.

@@ -10,7 +10,7 @@ import (
 	"github.com/skshohagmiah/clusterkit"
 )
 
-// rule is a rule of docs/own-storage.md, followed by the address of its section.
+// rule is a rule that a store must follow, and the address of its documentation.
 type rule string
 
 const (
@@ -35,6 +35,23 @@ const (
 		"partition 10, so end it with a separator." + sectionCopy
 	ruleStorage rule = "Say what survives a restart: store each write on disk before you acknowledge it, " +
 		"or set StorageVolatile (here: pass clustertest.Volatile)." + sectionYourself
+)
+
+// The rules for a program that uses package store.
+const (
+	sectionBackend = "\nSee go doc store.Backend"
+	sectionStore   = "\nSee go doc store.Store"
+
+	backendUseStore rule = "Make each change with Store.Write, and wrap each read in Store.Read." + sectionStore
+	backendApply    rule = "Apply must store every change, also a delete, in the order of the batch, " +
+		"and return every error." + sectionBackend
+	backendCopyAll rule = "Save must write every row of its partition, also after the first page, " +
+		"and Load must store them all. Both must return every error." + sectionBackend
+	backendReplace rule = "Load must replace the partition, so delete its old rows first." + sectionBackend
+	backendPrefix  rule = "Save, Load and Drop must touch only the rows of their partition. " +
+		"The key prefix \"1\" also matches partition 10, so end it with a separator." + sectionBackend
+	backendStorage rule = "Apply and Load must store their data on disk before they return. " +
+		"Otherwise set StorageVolatile (here: pass clustertest.Volatile)." + sectionBackend
 )
 
 // advise names rules, of which the first is the most probable.
@@ -118,6 +135,32 @@ func (a anomaly) probableRules() (rules []rule) {
 	suspect(e.tests, true)
 	suspect(ruleAcknowledge, len(rules) == 0)
 	return rules
+}
+
+// forBackend translates probable rules for a program that uses package store. That package follows the rules for the
+// order, the epoch and the copies itself, so the same evidence points to a method of the backend.
+func (a anomaly) forBackend(rules []rule) (translated []rule) {
+	for _, r := range rules {
+		switch r {
+		case ruleWriteOnPrimary, ruleReadOnPrimary:
+			r = backendUseStore
+		case ruleFinishCopy, ruleCopyAll, ruleMergeCopy, ruleCopyDeletes:
+			r = backendCopyAll
+			if a.missed().value == absent { // An incomplete copy cannot bring a key back.
+				r = backendReplace
+			}
+		case rulePrefix:
+			r = backendPrefix
+		case ruleStorage:
+			r = backendStorage
+		default:
+			r = backendApply
+		}
+		if !slices.Contains(translated, r) {
+			translated = append(translated, r)
+		}
+	}
+	return translated
 }
 
 // onlyPrimaryIsRight reports whether the primary has the value, and the answer depends on the node that is asked.

@@ -36,6 +36,8 @@ type checker[A any] struct {
 	store   Store[A]
 	cluster *Cluster[A]
 	locator ring.Locator
+	// hasBackend says that the store uses package store.
+	hasBackend bool
 	// used has the partitions that get keys, in ascending order.
 	used []int
 	// ctx ends with the first failure, which is its cause. All waits then return immediately.
@@ -93,6 +95,7 @@ func newChecker[A any](t *testing.T, store Store[A], options []Option) *checker[
 	for i := range checkedNodes {
 		c.serving[i] = c.cluster.process(i)
 	}
+	c.hasBackend = c.cluster.process(0).hasBackend(c.ctx)
 	if store.Connect != nil {
 		store.Connect(t, c.cluster)
 	}

@@ -79,6 +79,40 @@ func TestCheckStore_NamesTheRuleOfEachFault(t *testing.T) {
 	}
 }
 
+func TestCheckStore_PassesACorrectBackend(t *testing.T) {
+	skipInShortRaceRun(t)
+	t.Parallel()
+	CheckStore(t, backendStore(t, noFault)) // The example has a volatile one.
+}
+
+func TestCheckStore_NamesTheMethodOfEachFaultyBackend(t *testing.T) {
+	skipInShortRaceRun(t)
+	t.Parallel()
+	const probably = "probably broken: "
+	for f, want := range map[fault]rule{
+		applyIgnoresDeletes: backendApply,
+		readsAnyNode:        backendUseStore,
+		savesByPrefix:       backendPrefix,
+		loadsByPrefix:       backendPrefix,
+		dropsByPrefix:       backendPrefix,
+		selectsByPrefix:     backendPrefix,
+		loadMerges:          backendReplace,
+	} {
+		t.Run(string(f), func(t *testing.T) { wantFailure(t, checkStore(t, backendStore(t, f)), probably+string(want)) })
+	}
+	t.Run("volatile", func(t *testing.T) {
+		s := backendStore(t, loadMerges)
+		s.Close = func(*backend) error { return nil }
+		wantFailure(t, checkStore(t, s, Volatile), probably+string(backendReplace))
+	})
+	t.Run(string(copiesOnePage), func(t *testing.T) {
+		wantFailure(t, checkRule(t, backendStore(t, copiesOnePage), ruleCopyAll), probably+string(backendCopyAll))
+	})
+	t.Run(string(forgetsOnRestart), func(t *testing.T) {
+		wantFailure(t, checkRule(t, backendStore(t, forgetsOnRestart), ruleStorage), probably+string(backendStorage))
+	})
+}
+
 func TestCheckStore_WeakerPromiseExcusesOnlyFailures(t *testing.T) {
 	skipInShortRaceRun(t)
 	t.Parallel()

@@ -415,5 +415,25 @@ func TestCheckStore_PassesATable(t *testing.T) {
 		t.Skip("the race detector makes it slow")
 	}
 	t.Parallel()
-	testUsers(t)
+	type table = replica.Table[string]
+	clustertest.CheckStore(t, clustertest.Store[*table]{
+		Setup:  func(node *clusterkit.ClusterKit) *table { return replica.New[string](node, "users", replica.Options{}) },
+		Write:  func(users *table, ctx context.Context, key, value string) error { return users.Set(ctx, key, value) },
+		Delete: func(users *table, ctx context.Context, key string) error { return users.Delete(ctx, key) },
+		Read: func(users *table, ctx context.Context, key string) (string, bool, error) {
+			value, err := users.Get(ctx, key)
+			if errors.Is(err, replica.ErrNotFound) {
+				return "", false, nil
+			}
+			return value, true, err
+		},
+	})
+}
+
+func TestCheckStore_PassesItsExample(t *testing.T) {
+	if bubble.RaceEnabled && testing.Short() {
+		t.Skip("the race detector makes it slow")
+	}
+	t.Parallel()
+	testMemory(t)
 }

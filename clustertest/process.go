@@ -31,17 +31,33 @@ type process[A any] struct {
 
 // leader returns the ID of the Raft leader, or "" if the node knows none.
 func (p *process[A]) leader(ctx context.Context) string {
-	request := httptest.NewRequestWithContext(ctx, http.MethodGet, "http://localhost/consensus/leader", nil)
+	var leader struct {
+		ID string `json:"leader_id"`
+	}
+	p.get(ctx, "/consensus/leader", &leader)
+	return leader.ID
+}
+
+// hasBackend reports whether the node's program uses package store.
+func (p *process[A]) hasBackend(ctx context.Context) bool {
+	var status struct {
+		Hooks struct {
+			Store map[string]uint64 `json:"store"`
+		} `json:"hooks"`
+	}
+	p.get(ctx, "/status", &status)
+	return status.Hooks.Store != nil
+}
+
+// get decodes a response of the node's HTTP API. An error leaves the result empty.
+func (p *process[A]) get(ctx context.Context, path string, result any) {
+	request := httptest.NewRequestWithContext(ctx, http.MethodGet, "http://localhost"+path, nil)
 	if p.authToken != "" {
 		request.Header.Set("Authorization", "Bearer "+p.authToken)
 	}
 	response := httptest.NewRecorder()
 	p.node.Handler().ServeHTTP(response, request)
-	var leader struct {
-		ID string `json:"leader_id"`
-	}
-	_ = json.Unmarshal(response.Body.Bytes(), &leader) // An error leaves the ID empty.
-	return leader.ID
+	_ = json.Unmarshal(response.Body.Bytes(), result)
 }
 
 // crash closes the sockets of a started process, and makes its goroutines exit. It does not wait for them.
