@@ -30,7 +30,7 @@ const (
 	calm eventKind = iota
 	// planned is a change that every store must survive.
 	planned
-	// targeted is a planned change that looks for one fault with requests of its own, so it needs no clients or audit.
+	// targeted looks for one fault with requests of its own, and has no clients or audit. Every store must survive it.
 	targeted
 	// failure affects one node or its links.
 	failure
@@ -67,6 +67,7 @@ func (c *checker[A]) schedule() []scheduledEvent {
 		{event{"clients use a healthy cluster", calm, ""}, c.fill},
 		{event{"the primary roles move", planned, ruleOwnKey}, c.moveRoles},
 		{event{"partition 1 moves, and partition 10 stays", targeted, rulePrefix}, c.movePrefix},
+		{event{"a replica with old rows loads a copy", targeted, ruleCopyDeletes}, c.loadOverOldRows},
 		{event{"a node joins", planned, ""}, c.join},
 		{event{"a node leaves", planned, ""}, c.leave},
 		{event{"a rolling restart", planned, ""}, c.restartInTurn},

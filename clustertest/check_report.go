@@ -140,6 +140,7 @@ func (a anomaly) probableRules() (rules []rule) {
 // forBackend translates probable rules for a program that uses package store. That package follows the rules for the
 // order, the epoch and the copies itself, so the same evidence points to a method of the backend.
 func (a anomaly) forBackend(rules []rule) (translated []rule) {
+	var suspectsApply bool
 	for _, r := range rules {
 		switch r {
 		case ruleWriteOnPrimary, ruleReadOnPrimary:
@@ -154,11 +155,15 @@ func (a anomaly) forBackend(rules []rule) (translated []rule) {
 		case ruleStorage:
 			r = backendStorage
 		default:
-			r = backendApply
+			suspectsApply = true
+			continue
 		}
 		if !slices.Contains(translated, r) {
 			translated = append(translated, r)
 		}
+	}
+	if suspectsApply { // It comes last, because a faulty Apply rarely survives the first event.
+		translated = append(translated, backendApply)
 	}
 	return translated
 }

@@ -5,6 +5,7 @@ import (
 	"slices"
 	"sync"
 
+	"github.com/skshohagmiah/clusterkit"
 	"github.com/skshohagmiah/clusterkit/internal/testutil/simnet"
 	"github.com/skshohagmiah/clusterkit/internal/util/wakeup"
 )
@@ -48,8 +49,8 @@ func (c *checker[A]) movePrefix() {
 		if !ok {
 			return
 		}
-		c.step("%s moves from %s to %s", moving.ID, nodeID(from), nodeID(to))
 		keys := c.overwriteDuring(staying.Index, func() {
+			c.step("%s moves from %s to %s", moving.ID, nodeID(from), nodeID(to))
 			c.move(moving.Index, nodeID(from), nodeID(to))
 			c.sleep(briefly) // The source drops its rows after the move.
 		})
@@ -93,10 +94,41 @@ func (c *checker[A]) overwriteDuring(partition int, f func()) (keys []string) {
 			})
 		}
 	})
+	c.sleep(3 * topologyLag) // The first clients have then reached their second write.
 	f()
 	stop()
 	clients.Wait()
 	return keys
+}
+
+// loadOverOldRows makes a replica miss a delete, and then load a whole copy. In the other events, package store would
+// send a running node only the missed changes, so the Load of a volatile backend would rarely meet old rows.
+func (c *checker[A]) loadOverOldRows() {
+	if !c.hasBackend {
+		return
+	}
+	followers := c.followers()
+	for _, p := range c.usedPartitions() {
+		primary := c.nodeOrAny(p.Primary)
+		replicas := slices.DeleteFunc(without(followers, primary), func(i int) bool { return !holds(p, nodeID(i)) })
+		if slices.Contains(followers, primary) && len(replicas) > 0 {
+			c.missDelete(p, primary, replicas[0])
+			return
+		}
+	}
+}
+
+func (c *checker[A]) missDelete(p *clusterkit.Partition, primary, replica int) {
+	key := c.newKey(p.Index)
+	c.insist(operation{key: key, value: c.newValue()})
+	c.step("%s rejects the connections of %s", nodeID(replica), nodeID(primary))
+	c.cluster.network.SetLink(nodeIP(primary), nodeIP(replica), simnet.Link{Rejects: true})
+	c.write(primary, key, absent)
+	c.step("%s reports a data loss, but keeps its rows", nodeID(replica))
+	c.await(c.cluster.Node(replica).ReportDataLoss)
+	c.repairAfter(0)
+	c.settle()
+	c.rotatePrimary(p.Index, func() { c.insist(readOf(key)) })
 }
 
 // moveLargePartition fills a partition, moves its primary to a node that must copy it, and reads every key there.

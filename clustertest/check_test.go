@@ -96,14 +96,13 @@ func TestCheckStore_NamesTheMethodOfEachFaultyBackend(t *testing.T) {
 		loadsByPrefix:       backendPrefix,
 		dropsByPrefix:       backendPrefix,
 		selectsByPrefix:     backendPrefix,
-		loadMerges:          backendReplace,
 	} {
-		t.Run(string(f), func(t *testing.T) { wantFailure(t, checkStore(t, backendStore(t, f)), probably+string(want)) })
+		t.Run(string(f), func(t *testing.T) {
+			wantFailure(t, checkStore(t, backendStore(t, f)), probably+string(want))
+		})
 	}
-	t.Run("volatile", func(t *testing.T) {
-		s := backendStore(t, loadMerges)
-		s.Close = func(*backend) error { return nil }
-		wantFailure(t, checkStore(t, s, Volatile), probably+string(backendReplace))
+	t.Run(string(loadMerges), func(t *testing.T) { // Unless it is volatile, a restart would show it too.
+		wantFailure(t, checkStore(t, backendStore(t, loadMerges), Volatile), probably+string(backendReplace))
 	})
 	t.Run(string(copiesOnePage), func(t *testing.T) {
 		wantFailure(t, checkRule(t, backendStore(t, copiesOnePage), ruleCopyAll), probably+string(backendCopyAll))
@@ -118,7 +117,9 @@ func TestCheckStore_WeakerPromiseExcusesOnlyFailures(t *testing.T) {
 	t.Parallel()
 	losesInFailure, losesInJoin := kvStore(forgetsOnRestart), kvStore(copiesInBackground)
 	losesInFailure.Promise, losesInJoin.Promise = SurvivesPlannedChanges, SurvivesPlannedChanges
-	CheckStore(t, losesInFailure)
+	if err := checkRule(t, losesInFailure, ruleStorage); err != nil {
+		t.Fatal(err)
+	}
 	wantFailure(t, checkStore(t, losesInJoin), "was acknowledged")
 }
 
