@@ -63,9 +63,9 @@ type Store[A any] struct {
 //	}
 //
 // It starts four nodes with 11 partitions in virtual time, and runs clients through moves, joins, leaves, a rolling
-// restart, slow and broken links, kills and a lost disk. Unless the nodes are [Volatile], it also kills them all. After
-// each event it makes each replica the primary in turn, and reads the keys. Last, it moves a partition with 1,100 keys.
-// A run takes seconds, and makes random choices, so "go test -count 20" finds more.
+// restart, bad links, kills and a lost disk. Unless they are [Volatile], it also kills all nodes. After each event it
+// makes each replica the primary, and reads the keys. One move copies 1,100 keys. A run takes seconds.
+// Its choices are random, so "go test -count 20" finds more.
 //
 // The test fails if:
 //   - A read misses a write or a delete that was acknowledged before the read began.

@@ -30,7 +30,7 @@ const (
 	clientsPerPause = 50
 	// racingWrites is the number of concurrent writes of one key.
 	racingWrites = 3
-	// maxRedirects lets a request reach a primary whose role moves meanwhile.
+	// maxRedirects lets a request reach a primary whose role moves in the meantime.
 	maxRedirects = 2
 )
 

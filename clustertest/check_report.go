@@ -30,8 +30,9 @@ const (
 	ruleMergeCopy   rule = "A copy must keep the newer values and tombstones that have overtaken it, " +
 		"and its source must first call WaitVersion." + sectionCopy
 	ruleCopyDeletes rule = "A copy must remove the keys that the primary has deleted." + sectionCopy
-	ruleCopyAll     rule = "A copy must have every row of its partition, so continue after the first page." + sectionCopy
-	rulePrefix      rule = "Copy and delete only the rows of one partition. The key prefix \"1\" also matches " +
+	ruleCopyAll     rule = "A copy must have every row of its partition, so continue after the first page." +
+		sectionCopy
+	rulePrefix rule = "Copy and delete only the rows of one partition. The key prefix \"1\" also matches " +
 		"partition 10, so end it with a separator." + sectionCopy
 	ruleStorage rule = "Say what survives a restart: store each write on disk before you acknowledge it, " +
 		"or set StorageVolatile (here: pass clustertest.Volatile)." + sectionYourself

@@ -22,7 +22,7 @@ const (
 	largePartition = 0
 	// largeKeys is more than the usual pages of 100, 1,000 and 1,024 rows.
 	largeKeys = 1100
-	// bulkClients share the requests for those keys, so that a store can sync several writes at once.
+	// bulkClients share the requests for those keys, so that a store can sync several writes together.
 	bulkClients = 32
 )
 

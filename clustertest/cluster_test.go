@@ -417,7 +417,9 @@ func TestCheckStore_PassesATable(t *testing.T) {
 	t.Parallel()
 	type table = replica.Table[string]
 	clustertest.CheckStore(t, clustertest.Store[*table]{
-		Setup:  func(node *clusterkit.ClusterKit) *table { return replica.New[string](node, "users", replica.Options{}) },
+		Setup: func(node *clusterkit.ClusterKit) *table {
+			return replica.New[string](node, "users", replica.Options{})
+		},
 		Write:  func(users *table, ctx context.Context, key, value string) error { return users.Set(ctx, key, value) },
 		Delete: func(users *table, ctx context.Context, key string) error { return users.Delete(ctx, key) },
 		Read: func(users *table, ctx context.Context, key string) (string, bool, error) {
