@@ -112,18 +112,15 @@ func TestPostgres_RecoversFromAnOldDumpOnTheNodeThatStartsFirst(t *testing.T) {
 
 // The node that stops last has the only in-sync replicas. The one before it has missed no write, because a write needs
 // two replicas.
-func TestPostgres_WaitsForAnOperatorAfterAnOldDumpOnTheNodeThatStoppedLast(t *testing.T) {
+func TestPostgres_RecoversFromAnOldDumpOnTheNodeThatStoppedLast(t *testing.T) {
 	d := deploy(t)
 	d.stopAllAndRestore("node-3")
-	isOffline := func(v cluster.Views) bool {
-		return v.Agree() && v.AllPartitions(func(p api.PartitionDocument) bool { return p.PrimaryNode == "" })
-	}
 	must(t, d.Node("node-3").Start())
-	for _, id := range []string{"node-1", "node-2"} {
-		must(t, d.Node(id).Start())
-		must(t, d.Wait(d.ctx, "all partitions to be offline", isOffline))
-	}
-	must(t, d.Post(d.ctx, "/partitions/promote", map[string]string{"node": "node-2"}))
+	must(t, d.Node("node-1").Start())
+	must(t, d.Wait(d.ctx, "all partitions to be offline", func(v cluster.Views) bool {
+		return v.Agree() && v.AllPartitions(func(p api.PartitionDocument) bool { return p.PrimaryNode == "" })
+	}))
+	must(t, d.Node("node-2").Start())
 	d.settle()
 	d.verify()
 }
