@@ -12,7 +12,7 @@ const initialCredit = 2048
 // not, it confirms only one new change for every two that it has applied, which slows the writers until it is in sync.
 type backlog struct {
 	changes spool
-	count   int // of the changes that nobody has begun to read
+	count   int // of the changes that the learner has not applied
 
 	isDraining  bool
 	credit      int

@@ -11,9 +11,9 @@
 //  4. Write returns when both have replied. A follower that fails is out, as long as two replicas remain.
 //
 // When node-3 returns, it tells node-2 the number of its last change. Node-2 keeps its latest changes in memory, and
-// sends only those that node-3 has missed. That is a catch-up. When in doubt, node-3 copies the partition instead, with
-// Save and Load: after a crash, a long absence or a loss of data, or if it has a change that node-2 lacks. A restarted
-// node can catch up only if its backend is a [Bookmarker].
+// sends only those that node-3 has missed. That is a catch-up. If that is not safe, node-3 copies the partition,
+// with Save and Load: after a crash, a long absence or a loss of data, or if it has a change that node-2 lacks.
+// A restarted node can catch up only if its backend is a [Bookmarker].
 //
 // No acknowledged write is lost while one in-sync replica keeps its data. But the package keeps no log. A write that
 // has failed may be on only some replicas, and can appear or disappear in a later failover. If you need the replicas to

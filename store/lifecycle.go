@@ -160,7 +160,7 @@ func (s *Store) serve(listener net.Listener, handle streamHandler) {
 // advanceBookmark keeps dumps from passing for the database, until the node stops.
 func (s *Store) advanceBookmark() {
 	for ; wakeup.Wait(s.lifetime, s.changed); wakeup.Sleep(s.lifetime, probeInterval) {
-		// Its context must outlast the node's, or a stop could leave a swap in flight beside the last one.
+		// Its context must outlast the node's, or a stop could leave a swap in flight after the last one.
 		if err := s.bookmarks.advance(s.applyCtx); err != nil {
 			wakeup.Signal(s.changed)
 			if !errors.Is(err, errDataReplaced) && s.lifetime.Err() == nil && !s.isReportedDown() {

@@ -81,7 +81,7 @@ func TestReturn_CatchesUpOrCopies(t *testing.T) {
 				for partition := range 6 {
 					l.insist(l.keyIn(partition, "deleted"), "", time.Minute)
 				}
-				l.fill("meanwhile")
+				l.fill("during")
 				l.fill("later")
 				test.comeBack(l)
 				if l.awaitHealth(); l.loads() != test.copies {

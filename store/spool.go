@@ -118,7 +118,7 @@ func (s *spool) close() {
 // closeLocked makes all later calls fail with err, unless they already fail. The caller holds fileMu.
 func (s *spool) closeLocked(err error) {
 	if s.file != nil {
-		_ = s.file.Close() // Nobody needs its content.
+		_ = s.file.Close() // Its content is no longer needed.
 		_ = os.Remove(s.file.Name())
 	}
 	s.file, s.fileBytes, s.readBytes = nil, 0, 0

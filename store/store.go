@@ -47,7 +47,7 @@ type Backend interface {
 	// write. If Apply has not stored that change, wrap clusterkit.ErrInvalid to tell the writer so. After other errors
 	// the store may repeat an earlier change, or pass no changes, to see whether the backend still works.
 	Apply(ctx context.Context, changes []Change) error
-	// Save writes the data of a partition, in any format that Load reads. Changes continue meanwhile, and the output
+	// Save writes the data of a partition, in any format that Load reads. Apply runs concurrently, and the output
 	// may have any of them, so a scan in pages is as good as a snapshot. ctx ends when the copy is abandoned.
 	Save(ctx context.Context, partition int, to io.Writer) error
 	// Load replaces the data of a partition with what Save has written on another node. It is called only when all of
@@ -58,7 +58,7 @@ type Backend interface {
 	Drop(ctx context.Context, partition int) error
 }
 
-// Bookmarker is a [Backend] that keeps a string of at most 64 ASCII bytes for the store, beside its data, so
+// Bookmarker is a [Backend] that keeps a string of at most 64 ASCII bytes for the store, with its data, so
 // that emptying or restoring the data also affects the string. Implement it for any database that outlives the process.
 //
 // The bookmark shows that the database is still the one that the node has written to. So a node that restarts after
@@ -81,7 +81,7 @@ type Bookmarker interface {
 // Splitter is a [Backend] that lets Admin.SplitPartitions double the number of partitions.
 type Splitter interface {
 	// Split moves each key for which s.Moves is true from the partition s.From to s.Into. No change of either is
-	// applied meanwhile, and writes wait. A node that crashes during a split calls it again. An error stops the node.
+	// applied during it, and writes wait. A node that crashes during a split calls it again. An error stops the node.
 	Split(ctx context.Context, s clusterkit.Split) error
 }
 
@@ -92,7 +92,7 @@ type Options struct {
 	// covers a minute of 2,000 changes per second with 500 bytes each.
 	HistoryBytes int
 	// TempDir is the directory in which a copy waits until it is complete, together with the changes that arrive
-	// meanwhile. It needs room for the partitions that the node copies concurrently, which Config.NodeCopies limits.
+	// during it. It needs room for the partitions that the node copies concurrently, which Config.NodeCopies limits.
 	// Default: Options.DataDir of the node.
 	TempDir string
 }

@@ -228,7 +228,7 @@ func TestApply_AFaultOnAPrimaryMovesItsRole(t *testing.T) {
 		breakMethod(primary, "Apply")
 		_ = l.write(l.keyIn(0, "first"), "value")
 		for partition := 1; partition < 6; partition++ {
-			l.mustWrite(l.keyIn(partition, "meanwhile"), "value")
+			l.mustWrite(l.keyIn(partition, "during"), "value")
 		}
 		l.insist(l.keyIn(0, "key"), "value", 20*time.Second)
 		l.awaitProblem(primary, "store method Apply")
