@@ -4,14 +4,9 @@ package main
 
 import (
 	"context"
-	"errors"
 	"fmt"
-	"io"
 	"maps"
-	"math/rand/v2"
-	"net/http"
 	"strconv"
-	"strings"
 	"testing"
 	"time"
 
@@ -19,6 +14,7 @@ import (
 	"github.com/redis/go-redis/v9/logging"
 
 	"github.com/skshohagmiah/clusterkit/internal/lab/cluster"
+	"github.com/skshohagmiah/clusterkit/internal/lab/kvload"
 )
 
 // testTimeout is generous, because CI may run on a busy machine.
@@ -67,7 +63,7 @@ func (s *server) restart(t *testing.T) {
 type deployment struct {
 	*cluster.Cluster
 	servers map[string]*server // by node ID
-	client  *http.Client
+	client  *kvload.Client
 }
 
 // deploy starts three nodes and their servers. The context limits the rest of the test.
@@ -76,10 +72,7 @@ func deploy(t *testing.T) (context.Context, *deployment) {
 	must(t, err)
 	ctx, cancel := context.WithTimeout(t.Context(), testTimeout)
 	t.Cleanup(cancel)
-	d := &deployment{
-		servers: map[string]*server{},
-		client:  &http.Client{Transport: &http.Transport{MaxIdleConnsPerHost: clients}},
-	}
+	d := &deployment{servers: map[string]*server{}}
 	d.Cluster, err = cluster.New(ctx, program, cluster.Spec{Dir: t.TempDir(), Nodes: 3,
 		Prepare: func(n *cluster.Node) error {
 			d.servers[n.ID] = startServer(t)
@@ -96,61 +89,10 @@ func deploy(t *testing.T) (context.Context, *deployment) {
 			}
 		}
 	})
+	d.client = kvload.NewClient(d.Cluster)
 	must(t, d.Form(ctx))
 	must(t, d.WaitVoters(ctx, 3))
 	return ctx, d
-}
-
-// try sends a request to a random node, and returns the body of the response, or "" for an absent key.
-func (d *deployment) try(ctx context.Context, method, key, value string) (string, error) {
-	nodes := d.Running()
-	if len(nodes) == 0 {
-		return "", cluster.ErrNotRunning
-	}
-	url := nodes[rand.N(len(nodes))].URL(cluster.KV, "/"+key)
-	request, err := http.NewRequestWithContext(ctx, method, url, strings.NewReader(value))
-	if err != nil {
-		return "", err
-	}
-	response, err := d.client.Do(request)
-	if err != nil {
-		return "", err
-	}
-	body, err := io.ReadAll(response.Body)
-	err = errors.Join(err, response.Body.Close())
-	switch response.StatusCode {
-	case http.StatusOK:
-		return string(body), err
-	case http.StatusNotFound:
-		return "", err
-	}
-	return "", fmt.Errorf("%s: %s", response.Status, body)
-}
-
-// do repeats a request until it succeeds.
-func (d *deployment) do(ctx context.Context, method, key, value string) (body string, err error) {
-	err = cluster.Poll(ctx, method+" "+key, func() error {
-		body, err = d.try(ctx, method, key, value)
-		return err
-	})
-	return body, err
-}
-
-var (
-	errLost     = errors.New("an acknowledged write is missing")
-	errReturned = errors.New("a deleted key has returned")
-)
-
-// verify fails if the first successful read of a key does not return the wanted value.
-func (d *deployment) verify(ctx context.Context, key, want string) error {
-	got, err := d.do(ctx, http.MethodGet, key, "")
-	switch {
-	case err != nil || got == want:
-		return err
-	case want == "":
-		return fmt.Errorf("%w: %s is %q", errReturned, key, got)
-	}
-	return fmt.Errorf("%w: %s is %q, want %q", errLost, key, got, want)
 }
 
 // compareReplicas fails if two servers differ in a partition that both hold. Reads see only the primaries.

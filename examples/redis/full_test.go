@@ -27,7 +27,7 @@ func (s *server) limitMemory(t *testing.T, bytes int) {
 // fill stores the large keys, and then gives the servers of the nodes less memory than the values need.
 func (d *deployment) fill(ctx context.Context, t *testing.T, nodes ...string) {
 	for i := range largeKeys {
-		_, err := d.do(ctx, http.MethodPut, fmt.Sprint(i), largeValue)
+		_, err := d.client.Do(ctx, http.MethodPut, fmt.Sprint(i), largeValue)
 		must(t, err)
 	}
 	must(t, d.WaitRecovered(ctx))
@@ -40,10 +40,10 @@ func (d *deployment) fill(ctx context.Context, t *testing.T, nodes ...string) {
 func (d *deployment) readAndDelete(ctx context.Context, t *testing.T, first, end int) {
 	for i := first; i < end; i++ {
 		key := fmt.Sprint(i)
-		must(t, d.verify(ctx, key, largeValue))
-		_, err := d.do(ctx, http.MethodDelete, key, "")
+		must(t, d.client.Verify(ctx, key, largeValue))
+		_, err := d.client.Do(ctx, http.MethodDelete, key, "")
 		must(t, err)
-		must(t, d.verify(ctx, key, ""))
+		must(t, d.client.Verify(ctx, key, ""))
 	}
 }
 
@@ -51,7 +51,7 @@ func (d *deployment) readAndDelete(ctx context.Context, t *testing.T, first, end
 func (d *deployment) refusesValues(ctx context.Context, t *testing.T, node string) {
 	d.waitFullReported(ctx, t, true)
 	must(t, cluster.Poll(ctx, "the refusal", func() error {
-		_, err := d.try(ctx, http.MethodPut, "refused", "blue")
+		_, err := d.client.Try(ctx, http.MethodPut, "refused", "blue")
 		if err == nil {
 			t.Fatalf("a value was accepted while the server of %s is full", node)
 		}
@@ -60,7 +60,7 @@ func (d *deployment) refusesValues(ctx context.Context, t *testing.T, node strin
 		}
 		return err
 	}))
-	must(t, d.verify(ctx, "refused", ""))
+	must(t, d.client.Verify(ctx, "refused", ""))
 }
 
 // waitFullReported waits until the cluster's health names a full node, or until it names none.
@@ -79,7 +79,7 @@ func (d *deployment) waitFullReported(ctx context.Context, t *testing.T, want bo
 
 // recovers checks that a put succeeds, and that all replicas end up in sync and equal.
 func (d *deployment) recovers(ctx context.Context, t *testing.T) {
-	_, err := d.do(ctx, http.MethodPut, "color", "blue")
+	_, err := d.client.Do(ctx, http.MethodPut, "color", "blue")
 	must(t, err)
 	d.waitFullReported(ctx, t, false)
 	must(t, d.WaitRecovered(ctx))
@@ -119,7 +119,7 @@ func TestRedis_OneFullServerStaysInSync(t *testing.T) {
 	must(t, follower.Kill())
 	d.readAndDelete(ctx, t, 4, largeKeys)
 	for i := range largeKeys {
-		_, err := d.do(ctx, http.MethodPut, fmt.Sprint("small-", i), "blue")
+		_, err := d.client.Do(ctx, http.MethodPut, fmt.Sprint("small-", i), "blue")
 		must(t, err)
 	}
 	must(t, follower.Start())

@@ -31,8 +31,7 @@ var (
 
 // Load is a set of running clients.
 type Load struct {
-	cluster *cluster.Cluster
-	client  *http.Client
+	client  *Client
 	values  [clients][]string // by client and number of the key; "" if the key is deleted
 	rounds  atomic.Int64
 	stopped atomic.Bool
@@ -42,7 +41,7 @@ type Load struct {
 // Start starts the clients. The first error of one fails the test, and cancels the returned context.
 func Start(ctx context.Context, t *testing.T, c *cluster.Cluster) (context.Context, *Load) {
 	ctx, cancel := context.WithCancel(ctx)
-	l := &Load{cluster: c, client: &http.Client{Transport: &http.Transport{MaxIdleConnsPerHost: clients}}}
+	l := &Load{client: NewClient(c)}
 	t.Cleanup(l.Stop)
 	t.Cleanup(cancel)
 	for client := range clients {
@@ -85,7 +84,7 @@ func (l *Load) VerifyAll(ctx context.Context) error {
 	var errs []error
 	for client, values := range l.values {
 		for number, value := range values {
-			errs = append(errs, l.verify(ctx, keyName(client, number), value))
+			errs = append(errs, l.client.Verify(ctx, keyName(client, number), value))
 		}
 	}
 	return errors.Join(errs...)
@@ -119,18 +118,29 @@ func (l *Load) round(ctx context.Context, client int) error {
 	} else if choose(2) == 0 {
 		method, value = http.MethodDelete, ""
 	}
-	if _, err := l.do(ctx, method, keyName(client, number), value); err != nil {
+	if _, err := l.client.Do(ctx, method, keyName(client, number), value); err != nil {
 		return err
 	}
 	values[number] = value
 	l.values[client] = values
 	number = choose(len(values))
-	return l.verify(ctx, keyName(client, number), values[number])
+	return l.client.Verify(ctx, keyName(client, number), values[number])
 }
 
-// verify fails if the first successful read of a key does not return the wanted value.
-func (l *Load) verify(ctx context.Context, key, want string) error {
-	got, err := l.do(ctx, http.MethodGet, key, "")
+// Client sends single requests. It is safe for concurrent use.
+type Client struct {
+	cluster *cluster.Cluster
+	http    *http.Client
+}
+
+// NewClient returns a client of the running nodes of a cluster.
+func NewClient(c *cluster.Cluster) *Client {
+	return &Client{cluster: c, http: &http.Client{Transport: &http.Transport{MaxIdleConnsPerHost: clients}}}
+}
+
+// Verify fails if the first successful read of a key does not return the wanted value.
+func (c *Client) Verify(ctx context.Context, key, want string) error {
+	got, err := c.Do(ctx, http.MethodGet, key, "")
 	switch {
 	case err != nil || got == want:
 		return err
@@ -140,18 +150,18 @@ func (l *Load) verify(ctx context.Context, key, want string) error {
 	return fmt.Errorf("%w: %s is %q, want %q", ErrLost, key, got, want)
 }
 
-// do repeats a request until it succeeds.
-func (l *Load) do(ctx context.Context, method, key, value string) (body string, err error) {
+// Do repeats a request until it succeeds.
+func (c *Client) Do(ctx context.Context, method, key, value string) (body string, err error) {
 	err = cluster.Poll(ctx, method+" "+key, func() error {
-		body, err = l.try(ctx, method, key, value)
+		body, err = c.Try(ctx, method, key, value)
 		return err
 	})
 	return body, err
 }
 
-// try sends a request to a random node, and returns the body of the response, or "" for an absent key.
-func (l *Load) try(ctx context.Context, method, key, value string) (string, error) {
-	nodes := l.cluster.Running()
+// Try sends a request to a random node, and returns the body of the response, or "" for an absent key.
+func (c *Client) Try(ctx context.Context, method, key, value string) (string, error) {
+	nodes := c.cluster.Running()
 	if len(nodes) == 0 {
 		return "", cluster.ErrNotRunning
 	}
@@ -160,7 +170,7 @@ func (l *Load) try(ctx context.Context, method, key, value string) (string, erro
 	if err != nil {
 		return "", err
 	}
-	response, err := l.client.Do(request)
+	response, err := c.http.Do(request)
 	if err != nil {
 		return "", err
 	}
