@@ -88,7 +88,7 @@ func TestMetrics_CoverMonitoringRules(t *testing.T) {
 	if err != nil || len(files) < 4 {
 		t.Fatalf("got files %v, error %v; want at least 4 files", files, err)
 	}
-	elsewhere := regexp.MustCompile(`^clusterkit_(table|replica|machine)_`)
+	elsewhere := regexp.MustCompile(`^clusterkit_(table|replica|machine|store)_`)
 	for _, file := range files {
 		b, err := os.ReadFile(file)
 		if err != nil {
@@ -96,7 +96,7 @@ func TestMetrics_CoverMonitoringRules(t *testing.T) {
 		}
 		for _, metric := range name.FindAllString(string(b), -1) {
 			if elsewhere.MatchString(metric) {
-				continue // Packages replica and statemachine export these, and have the same test.
+				continue // Packages replica, statemachine and store export these, and have the same test.
 			}
 			if !strings.Contains(metric, ":") && !strings.Contains(exported, "\n"+metric) {
 				t.Errorf("%s uses %s, which /metrics does not export", file, metric)

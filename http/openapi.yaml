@@ -1335,6 +1335,13 @@ components:
               running: {type: boolean}
               failed: {type: boolean}
               seconds: {type: number}
+        store:
+          type: object
+          description: The counters of package store. It is absent if this node does not use that package.
+          properties:
+            changes: {type: integer, description: "The changes that this node has applied, in any role"}
+            catch_ups: {type: integer, description: Its replicas that have fetched only the changes that they had missed}
+            copies: {type: integer, description: The whole partitions that it has loaded}
     RefusingWrites:
       type: object
       description: The partitions of the cluster that refuse writes. It is absent if there is none.

@@ -68,6 +68,7 @@ func TestPage_ListsRoutesJobsAndHooks(t *testing.T) {
 	page.await(shows("#work", "mail singleton runs on node-2 none – – –") + " && " + shows("#work", "<i>name</i>"))
 	page.await(shows("#hook-faults", "on node-3") + " && " + shows("#hook-counts", "40 calls and 4 failures"))
 	page.await(shows("#hooks", "partition-3 primary failed, will retry 4 12.0 s partition-5 learner running 1 2.0 s"))
+	page.await(shows("#hooks-title", "Hooks") + " && !" + shows("#hooks-section", "unknown"))
 	page.await("!" + shows("body", "hunter2"))
 	page.eval(`sessionStorage.setItem("token", "operator")`)
 	page.await(shows("#work", secret) + " && " + shows("#hook-faults", secret))
@@ -133,6 +134,33 @@ func TestPage_SaysWhichHooksItOmits(t *testing.T) {
 	pageURL, _ := serveDashboard(t, New(Config{Node: notifiedNode{newPlacedCluster(3, 16)}, Started: time.Now()}))
 	page := browser.open(pageURL)
 	page.await(shows("#hook-counts", "8 running (8 not listed)") + " && " + shows("#hook-faults", "a copy that hangs"))
+}
+
+// storeNode uses package store.
+type storeNode struct{ *fakeNode }
+
+func (storeNode) Hooks() fsm.HookStats {
+	return fsm.HookStats{Store: map[string]uint64{"changes": 12_345, "catch_ups": 16, "copies": 1}}
+}
+
+func TestPage_ShowsAStore(t *testing.T) {
+	browser := newChromium(t)
+	n := storeNode{newPlacedCluster(3, 16)}
+	pageURL, _ := serveDashboard(t, New(Config{Node: n, Started: time.Now()}))
+	page := browser.open(pageURL)
+	page.await(counts("#hooks-section:not([hidden])", 1) + " && " + shows("#hooks-title", "Store"))
+	page.await(shows("#hooks-section", "on this node 12,345 changes, 16 catch-ups and 1 copy"))
+
+	n.commit(fsm.ReportProblems{Node: "node-3", Incarnation: 1, Problems: []topology.ServiceProblem{{
+		Kind: topology.ProblemHookFailing, Node: "node-3", Workload: topology.HookFor("replica"), Partitions: 1,
+		Failures: 4, Error: "store method Apply: disk full",
+	}, {
+		Kind: topology.ProblemHookSlow, Node: "node-3", Workload: topology.HookFor("learner"), Partitions: 1,
+		Error: "store method Load: no progress within 30s",
+	}}})
+	page.await(shows("#hook-faults", "store method Apply has failed 4 times on node-3"))
+	page.await(shows("#hook-faults", "node-3 still waits for its store method Load"))
+	page.saveScreenshot("store")
 }
 
 func TestPage_SaysThatProblemsAreUnknownWithoutAStatus(t *testing.T) {

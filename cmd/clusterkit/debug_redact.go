@@ -23,7 +23,7 @@ var (
 		cluster config hash_config partition_map partitions partition_states nodes primaries replicas move moves
 		position pins singletons problems subject load busiest_partitions partition_rates limit tables copies
 		unreachable failovers build checks consensus hooks lease rebalance pause replicas_in_error
-		workloads local requests incident unfinished no_tables
+		workloads local requests incident unfinished no_tables store
 
 		id name cluster_id cluster_name node node_id uuid zone leader_id voters non_voters partition machine from to
 		primary primary_node replica_nodes learner_nodes out_nodes lagging_nodes old_primary new_primary measured_by

@@ -32,6 +32,7 @@ import (
 	"github.com/skshohagmiah/clusterkit/internal/testutil/certstest"
 	"github.com/skshohagmiah/clusterkit/internal/util/fsutil"
 	"github.com/skshohagmiah/clusterkit/replica"
+	"github.com/skshohagmiah/clusterkit/store"
 )
 
 const debugToken = "canary-of-the-operators-token"
@@ -224,6 +225,27 @@ func TestDebug_ListsFailingHooksWithoutTheirErrors(t *testing.T) {
 		wantContains(t, "the status", files["1-node-0/status.json"], `"unfinished": [`, `"failed": true`)
 		wantOnlyKnownOmissions(t, files)
 		wantNoCanary(t, files)
+	})
+}
+
+// emptyBackend is the backend of a store to which nobody writes.
+type emptyBackend struct{}
+
+func (emptyBackend) Apply(context.Context, []store.Change) error { return nil }
+func (emptyBackend) Save(context.Context, int, io.Writer) error  { return nil }
+func (emptyBackend) Load(context.Context, int, io.Reader) error  { return nil }
+func (emptyBackend) Drop(context.Context, int) error             { return nil }
+
+func TestDebug_HasTheCountersOfAStore(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		c := clustertest.NewCluster(t, 1, func(node *clusterkit.ClusterKit) *store.Store {
+			s, err := store.New(node, emptyBackend{}, store.Options{})
+			mustSucceed(t, err)
+			return s
+		})
+		files, _ := unpack(t, outputOf(t, &debugCmd{apiClient: simulatedClient(t, c), File: "-", Timeout: time.Minute}))
+		wantContains(t, "the status", files["1-node-0/status.json"], `"catch_ups": 0`, `"changes": 0`, `"copies": 0`)
+		wantOnlyKnownOmissions(t, files)
 	})
 }
 

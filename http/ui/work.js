@@ -1,5 +1,5 @@
-// The application's work: routes, jobs, singletons and hooks. The declarations and the problems are those of the whole
-// cluster. The counters are those of the node that serves this page, so they need no quorum.
+// The application's work: routes, jobs, singletons, and hooks or a store. The declarations and the problems are those
+// of the whole cluster. The counters are those of the node that serves this page, so they need no quorum.
 
 import {$, el, formatCount, formatLatency, plural, sum} from "./common.js";
 import {describeError, severityColours} from "./problems.js";
@@ -51,11 +51,15 @@ function counterCells({kind, local}) {
   return cells;
 }
 
+const concernsHook = p => concerns(p, {kind: "hook for the role", name: p.subject.name});
+const concernsStore = p => ["hook_failing", "hook_slow"].includes(p.kind) && p.message.includes("store method ");
+
 function drawHooks(status, isKnown) {
   const hooks = status?.hooks;
   const unfinished = hooks?.unfinished ?? [];
-  const problems = status?.problems.filter(p => concerns(p, {kind: "hook for the role", name: p.subject.name}));
-  if (status) $("hooks-section").hidden = !hooks.calls && !unfinished.length && !problems.length;
+  const problems = status?.problems.filter(p => concernsHook(p) || (hooks.store && concernsStore(p)));
+  if (status) $("hooks-section").hidden = !hooks.store && !hooks.calls && !unfinished.length && !problems.length;
+  drawStore(status);
   // The copies of tables can fail too, so those problems do not show that the program has hooks.
   const failedCopies = status?.problems.filter(p => p.kind === "copy_failed");
   const limit = el("div", "dim", "a copy that hangs is listed only on the page of its own node");
@@ -74,4 +78,17 @@ function drawHooks(status, isKnown) {
     el("td", "num", formatCount(hook.attempts)),
     el("td", "num", formatLatency(hook.seconds)),
   )));
+}
+
+// drawStore adapts the section of the hooks to package store. That runs on hooks, but its user has written none.
+function drawStore(status) {
+  const store = status?.hooks.store;
+  $("store-counts").textContent = store
+    ? `${plural(store.changes, "change")}, ${plural(store.catch_ups, "catch-up")} and ` +
+      `${formatCount(store.copies)} ${store.copies === 1 ? "copy" : "copies"} since its start`
+    : "unknown";
+  if (!status) return; // The labels outlast the node.
+  $("store-label").hidden = $("store-counts").hidden = !store;
+  $("hooks-title").textContent = store ? "Store" : "Hooks";
+  $("hook-label").textContent = store ? "its role changes" : "on this node";
 }
