@@ -53,6 +53,7 @@ step join bin/bench join -megabytes 1000 -rounds 3 -plots bin/plots &&
 	cp bin/plots/requests-through-a-join-table.svg docs/join.svg
 step slow bin/bench slow -system table -rounds 3
 step slow-store bin/bench slow -system store-blocked,store-slow -rounds 3
+step store bin/bench store -rounds 5
 step footprint bin/bench footprint
 step lookup bin/bench lookup
 step hook bin/bench form -system plain -joins 1 -kill -rounds 3

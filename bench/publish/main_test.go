@@ -66,6 +66,17 @@ func TestRender_ShowsOnlyWhatWasMeasured(t *testing.T) {
 	}
 }
 
+func TestGainOver_IsAboveOneForTheBetterSystem(t *testing.T) {
+	run := twoRounds()
+	run.Add("ours", report.Metric{Name: "restart"}, 2)
+	run.Add("peer", report.Metric{Name: "restart"}, 80)
+	for metric, want := range map[string]string{"write: rate": "2.5 (2–3)", "restart": "40"} {
+		if got := gainOver("peer")(run, "ours", metric); got != want {
+			t.Errorf("%s: got %q, want %q", metric, got, want)
+		}
+	}
+}
+
 func TestListSteps_SetsABusyMachineApart(t *testing.T) {
 	idle := twoRounds()
 	busy := &report.Report{Date: idle.Date, Machine: idle.Machine, Load: &report.MachineLoad{OtherCPU: 90}}

@@ -108,6 +108,16 @@ func ratioTo(peer string) format {
 	}
 }
 
+// gainOver is like ratioTo, but half the duration is also a gain of 2.
+func gainOver(peer string) format {
+	return func(run *report.Report, system, metric string) string {
+		if series := run.Find(system, metric); series != nil && !series.HigherIsBetter {
+			return ratioTo(system)(run, peer, metric)
+		}
+		return ratioTo(peer)(run, system, metric)
+	}
+}
+
 // ofBaseline shows the figure of the commit that the step has passed to -baseline.
 func ofBaseline(show format) format {
 	return func(run *report.Report, system, metric string) string {

@@ -83,6 +83,19 @@ var tables = map[string]table{
 		{title: "writes over 100 ms, %", metric: "slow store: writes over 100 ms"},
 		{title: "impaired / healthy rate", metric: "slow store: impaired / healthy rate"},
 	}},
+	"store": {
+		all: line{title: "a map on three nodes", step: "store"},
+		rows: []line{
+			{title: "writes/s, callers inside the nodes", metric: "own store: writes inside the nodes"},
+			{title: "writes/s, each an HTTP request", metric: "own store: writes over HTTP"},
+			{title: "rolling restart, s", metric: "own store: rolling restart"},
+		},
+		columns: []line{
+			{title: "by hand", system: "store-by-hand"},
+			{title: "package `store`", system: "store"},
+			{title: "gain, ×", system: "store", show: gainOver("store-by-hand")},
+		},
+	},
 	"join": {
 		all: line{title: "a fourth node joins", step: "join", system: "table"},
 		rows: []line{

@@ -59,18 +59,21 @@ var scaleCommand = command.Command{
 	},
 }
 
-// measureInVirtualTime runs the program bench/virtual, and adds its results to the report.
 func (o scaleOptions) measureInVirtualTime(ctx context.Context, env *command.Env, nodes int) error {
+	env.Logf("running %d nodes in virtual time", nodes)
+	return runVirtual(ctx, env, "-nodes", strconv.Itoa(nodes), "-partitions", strconv.Itoa(scalePartitions),
+		"-kills", strconv.Itoa(o.kills), "-idle", o.idle.String())
+}
+
+// runVirtual runs the program bench/virtual, and adds its results to the report.
+func runVirtual(ctx context.Context, env *command.Env, args ...string) error {
 	program, buildErr := cluster.Build(ctx, "bench/virtual")
 	dir, dirErr := env.TempDir("virtual")
 	if err := cmp.Or(buildErr, dirErr); err != nil {
 		return err
 	}
-	env.Logf("running %d nodes in virtual time", nodes)
-	//#nosec G204 -- the program is our own
-	cmd := exec.CommandContext(ctx, program, "-dir", dir, "-nodes", strconv.Itoa(nodes),
-		"-partitions", strconv.Itoa(scalePartitions), "-kills", strconv.Itoa(o.kills), "-idle", o.idle.String())
-	cmd.Env = append(os.Environ(), "GOTMPDIR="+dir) // Package clustertest keeps the nodes' data there.
+	cmd := exec.CommandContext(ctx, program, append(args, "-dir", dir)...) //#nosec G204 -- the program is our own
+	cmd.Env = append(os.Environ(), "GOTMPDIR="+dir)                        // Package clustertest keeps the nodes' data there.
 	if output, err := cmd.CombinedOutput(); err != nil {
 		return fmt.Errorf("%w\n%s", err, output)
 	}

@@ -7,6 +7,7 @@ import (
 	"strings"
 
 	"github.com/skshohagmiah/clusterkit/bench/command"
+	"github.com/skshohagmiah/clusterkit/bench/system"
 	"github.com/skshohagmiah/clusterkit/internal/lab/cluster"
 	"github.com/skshohagmiah/clusterkit/internal/lab/workload"
 )
@@ -50,6 +51,9 @@ var suiteHeadlines = []string{
 	"read, 64 callers: throughput",
 	"read, 64 callers: p99",
 	"read, 1 caller: p50",
+	storeInsideMetric,
+	storeOverHTTPMetric,
+	system.RollingRestartMetric,
 }
 
 // suiteCommand runs other subcommands. It prints their command lines, so that the user can repeat and vary each one.
@@ -64,6 +68,7 @@ func suiteCommand(peers Peers) command.Command {
 		"run " + systems(peers.Faults) + " -workload write -rate 2000 -fault kill,pause -duration 4500ms",
 		"slow -system table",
 		"run " + systems(peers.Loads) + " -workload write,read -keys 100000 -callers 1,4,16,64,256 -duration 3s",
+		"store -rounds 2 -duration 1s",
 	}
 	run := func(ctx context.Context, env *command.Env) error {
 		env.Report.Headlines = suiteHeadlines
@@ -77,7 +82,7 @@ func suiteCommand(peers Peers) command.Command {
 	}
 	return command.Command{
 		Name:    "suite",
-		Summary: "report on lookups, formation, joins, the hook, failovers, a slow node, throughput and latency",
+		Summary: "report on lookups, formation, joins, the hook, failovers, a slow node, loads and own stores",
 		Setup: func(flags command.Flags) command.Run {
 			if html := flags.Lookup("html"); html.Value.String() == "" {
 				root, _ := cluster.Root() // Outside a checkout, the path is relative to the working directory.

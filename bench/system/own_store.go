@@ -2,6 +2,7 @@ package system
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -45,15 +46,25 @@ func ownStoreSystem(name string, delay time.Duration) cluster.System {
 		})
 }
 
-// ownStore is the data of one node. It is safe for concurrent use.
+// ownStore replicates the data of one node. It is safe for concurrent use.
 type ownStore struct {
-	ck       *clusterkit.ClusterKit
-	peers    http.Client
+	*versionedMap
+	ck    *clusterkit.ClusterKit
+	peers http.Client
+}
+
+// versionedMap is the data of one node.
+type versionedMap struct {
 	sequence atomic.Uint64
 
 	mu      sync.Mutex
 	epochs  map[int]uint64 // the highest that each partition has seen
 	records map[int]storeRecords
+	merges  int // counts the accepted messages
+}
+
+func newVersionedMap() *versionedMap {
+	return &versionedMap{epochs: make(map[int]uint64), records: make(map[int]storeRecords)}
 }
 
 // storeRecords has a record for each key. An empty value is a tombstone.
@@ -71,7 +82,7 @@ type storeMessage struct {
 }
 
 func declareOwnStore(ck *clusterkit.ClusterKit, delay time.Duration) http.Handler {
-	s := &ownStore{ck: ck, epochs: make(map[int]uint64), records: make(map[int]storeRecords)}
+	s := &ownStore{versionedMap: newVersionedMap(), ck: ck}
 	s.peers.Transport = &http.Transport{MaxIdleConnsPerHost: 64}
 	ck.OnTransition(s.onTransition)
 
@@ -122,13 +133,14 @@ func (s *ownStore) set(ctx context.Context, m storeMessage) (storeRecords, error
 }
 
 // merge keeps the newer record of each key, unless the message is from a former primary.
-func (s *ownStore) merge(m storeMessage) error {
+func (s *versionedMap) merge(m storeMessage) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if m.Epoch < s.epochs[m.Partition] {
 		return clusterkit.ErrNotPrimary
 	}
 	s.epochs[m.Partition] = m.Epoch
+	s.merges++
 	if s.records[m.Partition] == nil {
 		s.records[m.Partition] = make(storeRecords)
 	}
@@ -172,10 +184,18 @@ func (s *ownStore) serveCopy(ctx context.Context, m storeMessage) (storeRecords,
 	return maps.Clone(s.records[m.Partition]), nil
 }
 
-// call runs a storeHandler of another node.
+// call runs a storeHandler of another node. A node without the service is reached over streams, by its ID.
 func (s *ownStore) call(ctx context.Context, to clusterkit.Node, path string, m storeMessage) (storeRecords, error) {
 	body, _ := json.Marshal(m) // It has only strings and integers.
-	target := "http://" + to.Service("store") + path
+	encoded, err := s.post(ctx, "http://"+cmp.Or(to.Service("store"), to.ID)+path, body)
+	if err != nil {
+		return nil, err
+	}
+	return decodeAll[storeRecords](bytes.NewReader(encoded))
+}
+
+// post returns the body of the response.
+func (s *ownStore) post(ctx context.Context, target string, body []byte) ([]byte, error) {
 	request, err := http.NewRequestWithContext(ctx, http.MethodPost, target, bytes.NewReader(body))
 	if err != nil {
 		return nil, err
@@ -188,19 +208,26 @@ func (s *ownStore) call(ctx context.Context, to clusterkit.Node, path string, m 
 	if response.StatusCode != http.StatusOK {
 		return nil, fmt.Errorf("%s: %s", target, response.Status)
 	}
-	return decodeAll[storeRecords](response.Body)
+	return io.ReadAll(response.Body)
 }
 
 // storeHandler is an operation of ownStore, which it serves as JSON.
 type storeHandler func(context.Context, storeMessage) (storeRecords, error)
 
 func (handle storeHandler) ServeHTTP(w http.ResponseWriter, r *http.Request) {
-	if m, err := decodeAll[storeMessage](r.Body); err != nil {
-		http.Error(w, err.Error(), http.StatusBadRequest)
-	} else if records, err := handle(r.Context(), m); err != nil {
-		http.Error(w, err.Error(), http.StatusBadGateway)
-	} else {
-		_ = json.NewEncoder(w).Encode(records) // The client detects a short body.
+	serveJSON(handle)(w, r)
+}
+
+// serveJSON serves a function whose request and response are JSON.
+func serveJSON[In, Out any](handle func(context.Context, In) (Out, error)) http.HandlerFunc {
+	return func(w http.ResponseWriter, r *http.Request) {
+		if in, err := decodeAll[In](r.Body); err != nil {
+			http.Error(w, err.Error(), http.StatusBadRequest)
+		} else if out, err := handle(r.Context(), in); err != nil {
+			http.Error(w, err.Error(), http.StatusBadGateway)
+		} else {
+			_ = json.NewEncoder(w).Encode(out) // The client detects a short body.
+		}
 	}
 }
 

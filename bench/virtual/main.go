@@ -1,5 +1,5 @@
 // Command virtual runs a large cluster in one process and in virtual time, and saves what each event costs.
-// "bench scale -virtual" starts it once for each size.
+// "bench scale -virtual" starts it once for each size. For "bench store", it times a rolling restart instead.
 //
 // Virtual time stands still while any node computes. A thousand nodes can therefore share one core without missing a
 // timeout. A duration then shows only the waits of the protocols, so the report also has CPU times and bytes.
@@ -26,12 +26,17 @@ func main() {
 	flag.IntVar(&r.kills, "kills", 2, "nodes to kill: the leader and a follower in turn")
 	flag.DurationVar(&r.idle, "idle", 0, "length of the idle measurement; 0 skips it")
 	dir := flag.String("dir", ".", "directory for report.json, and for a CPU profile of each event")
+	rolled := flag.String("roll", "", "only time a rolling restart of this system: store or store-by-hand")
 	flag.Parse()
 
 	runtime.GOMAXPROCS(1) // Further threads would add their search for work to the CPU times.
 	r.report, r.profiler = report.New("virtual"), newProfiler(*dir)
+	measureAll := r.measureEvents
+	if *rolled != "" {
+		measureAll = func(t *testing.T) error { return measureRollingRestart(t, *rolled, r.report) }
+	}
 	measure := func(t *testing.T) {
-		err := r.measureEvents(t)
+		err := measureAll(t)
 		if err == nil {
 			err = r.report.Save(filepath.Join(*dir, "report.json"))
 		}
