@@ -72,8 +72,9 @@ func runVirtual(ctx context.Context, env *command.Env, args ...string) error {
 	if err := cmp.Or(buildErr, dirErr); err != nil {
 		return err
 	}
-	cmd := exec.CommandContext(ctx, program, append(args, "-dir", dir)...) //#nosec G204 -- the program is our own
-	cmd.Env = append(os.Environ(), "GOTMPDIR="+dir)                        // Package clustertest keeps the nodes' data there.
+	//#nosec G204 -- the program is our own
+	cmd := exec.CommandContext(ctx, program, append(args, "-dir", dir)...)
+	cmd.Env = append(os.Environ(), "GOTMPDIR="+dir) // Package clustertest keeps the nodes' data there.
 	if output, err := cmd.CombinedOutput(); err != nil {
 		return fmt.Errorf("%w\n%s", err, output)
 	}

@@ -62,7 +62,8 @@ function drawHooks(status, isKnown) {
   drawStore(status);
   // The copies of tables can fail too, so those problems do not show that the program has hooks.
   const failedCopies = status?.problems.filter(p => p.kind === "copy_failed");
-  const limit = el("div", "dim", "a copy that hangs is listed only on the page of its own node");
+  // Package store reports a copy that hangs.
+  const limit = hooks?.store ? "" : el("div", "dim", "a copy that hangs is listed only on the page of its own node");
   $("hook-faults").replaceChildren(
     ...isKnown ? [...describeFaults([...problems, ...failedCopies], status), limit] : ["unknown"]);
   const unlisted = hooks && hooks.running - unfinished.filter(hook => hook.running).length;
