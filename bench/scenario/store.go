@@ -77,7 +77,7 @@ func measureStore(ctx context.Context, t *command.Trial, duration time.Duration)
 	return measureStoreLoad(ctx, t, storeOverHTTPMetric, overHTTP)
 }
 
-// measureStoreLoad runs a load on all nodes at once. Each node holds all partitions, so it must apply every write.
+// measureStoreLoad runs a load on all nodes concurrently. Each node has all partitions, so it must apply every write.
 func measureStoreLoad(
 	ctx context.Context, t *command.Trial, metric string, run func(*cluster.Node) (system.StoreResult, error),
 ) error {

@@ -228,7 +228,7 @@ func TestDebug_ListsFailingHooksWithoutTheirErrors(t *testing.T) {
 	})
 }
 
-// emptyBackend is the backend of a store to which nobody writes.
+// emptyBackend is the backend of a store that gets no writes.
 type emptyBackend struct{}
 
 func (emptyBackend) Apply(context.Context, []store.Change) error { return nil }
