@@ -1,11 +1,15 @@
 package system
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
 	"fmt"
+	"math/rand/v2"
 	"net/http"
+	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/skshohagmiah/clusterkit"
@@ -51,17 +55,29 @@ func (l StoreLoad) RunOverHTTP(ctx context.Context, n *cluster.Node) (StoreResul
 	})
 }
 
+// run only counts the writes. Package workload gives each one a timer and a sample, which would add noticeably to the
+// cost of a write inside a node.
 func (l StoreLoad) run(ctx context.Context, write WriteFunc) (StoreResult, error) {
 	value := workload.Value(0, 100)
-	config := workload.Config{
-		Workers: l.Callers, Duration: l.Warmup + l.Duration,
-		Keys: func(op *workload.Op) string { return l.Keys[op.Rand.IntN(len(l.Keys))] },
+	var writes atomic.Int64
+	var isOver atomic.Bool
+	var callers sync.WaitGroup
+	errs := make([]error, l.Callers)
+	for i := range l.Callers {
+		callers.Go(func() {
+			for errs[i] == nil && !isOver.Load() {
+				errs[i] = write(ctx, l.Keys[rand.IntN(len(l.Keys))], value) //#nosec G404 -- a load
+				writes.Add(1)
+			}
+		})
 	}
-	all := workload.Run(ctx, config, func(ctx context.Context, op *workload.Op) error {
-		return write(ctx, op.Key, value)
-	})
-	measured := all.CompletedBetween(all.From.Add(l.Warmup), all.To)
-	return StoreResult{PerSecond: measured.PerSecond(), Writes: all.Count()}, all.Err()
+	_ = cluster.Sleep(ctx, l.Warmup) // The next Sleep reports the cancellation.
+	start, before := time.Now(), writes.Load()
+	err := cluster.Sleep(ctx, l.Duration)
+	perSecond := float64(writes.Load()-before) / time.Since(start).Seconds()
+	isOver.Store(true)
+	callers.Wait()
+	return StoreResult{PerSecond: perSecond, Writes: int(writes.Load())}, cmp.Or(err, cmp.Or(errs...))
 }
 
 // AppliedChanges returns Database.Applied of a node of Store or StoreByHand.
