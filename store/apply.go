@@ -1,7 +1,6 @@
 package store
 
 import (
-	"bytes"
 	"context"
 	"errors"
 	"fmt"
@@ -24,8 +23,9 @@ const (
 	// maxBatchChanges and maxBatchBytes limit one call of Apply. A batch ends with the change that reaches a limit.
 	maxBatchChanges = 4096
 	maxBatchBytes   = 4 << 20
-	// stallTimeout is how long one call of Apply keeps other partitions waiting. Another goroutine then takes over.
-	stallTimeout = 100 * time.Millisecond
+	// minStallTimeout and maxStallTimeout bound how long one call of Apply keeps other partitions waiting.
+	minStallTimeout = 100 * time.Millisecond
+	maxStallTimeout = 2 * time.Second
 	// retryTimeout ends the search for the bad changes of a batch. By then the writers have stopped waiting.
 	retryTimeout = 5 * time.Second
 	// stuckTimeout is how long a replica queues changes behind a call that does not return.
@@ -140,12 +140,19 @@ func (s *Store) applyQueue() {
 			}
 			continue
 		}
-		successor := time.AfterFunc(stallTimeout, s.applyQueue)
+		successor, began := time.AfterFunc(s.stallTimeout(), s.applyQueue), time.Now()
 		s.apply(&b)
+		s.lastApplyTime.Store(int64(time.Since(began)))
 		if !successor.Stop() {
 			return
 		}
 	}
+}
+
+// stallTimeout returns when another goroutine takes over from a call of Apply. It follows the speed of the backend. If
+// every call took 120 ms, a new one each 100 ms would only queue for the database's lock, with ever smaller batches.
+func (s *Store) stallTimeout() time.Duration {
+	return min(minStallTimeout+2*time.Duration(s.lastApplyTime.Load()), maxStallTimeout)
 }
 
 // take moves changes from the queue to b, and marks their partitions as busy. It returns false if there are none.
@@ -229,7 +236,7 @@ func (s *Store) applyOrBisect(queued []queuedChange, changes []Change, partition
 			c.err = outcome.Mark(clusterkit.ErrInvalid, err)
 		default:
 			c.err = outcome.Wrap(clusterkit.ErrUnknown, err)
-			s.judgeFailedWrite(c.Partition, err)
+			s.calls.recordFailedWrite(c.Partition, err)
 		}
 	}
 }
@@ -257,29 +264,6 @@ func (s *Store) callApply(changes []Change, partitions []int) error {
 	return s.calls.watch(methodApply, partitions, func(*call) error { return s.backend.Apply(s.applyCtx, changes) })
 }
 
-// judgeFailedWrite finds out whether the backend or the change is at fault, once the writes of a partition keep
-// failing. A broken backend must lose its primary role, but a client that repeats a bad change must not cause that.
-// So it repeats the last change that has worked, which does no harm. A success ends the streak of failures.
-func (s *Store) judgeFailedWrite(index int, err error) {
-	if isDue := s.calls.recordFailedWrite(index, err); !isDue {
-		return
-	}
-	current := s.lockPartition(index).progress
-	past := s.history.snapshot()
-	s.mu.Unlock()
-	var known []Change
-	for encoded := range past.newestFirst(index) {
-		last, err := (&entryReader{from: bytes.NewReader(encoded)}).next()
-		if err == nil && current == exactly(last.to) {
-			known = append(known, last.Change)
-		}
-		break
-	}
-	if err := s.callApply(known, []int{index}); err != nil {
-		s.calls.confirmFailure(methodApply, index, err)
-	}
-}
-
 // record numbers the node's own changes, and adds the results of a batch to the progress and the history.
 func (s *Store) record(queued []queuedChange) {
 	s.mu.Lock()
@@ -292,6 +276,8 @@ func (s *Store) record(queued []queuedChange) {
 			c.partition.progress = c.partition.progress.after(c.step, c.err == nil)
 		case c.err == nil:
 			c.step = c.partition.advance(w.token.Epoch)
+		case !outcome.IsCertain(c.err):
+			c.partition.mayHaveUnsentChange = true
 		}
 		if w := c.write; w != nil {
 			if w.isApplied = true; w.isAbandoned {

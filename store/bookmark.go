@@ -73,6 +73,7 @@ type bookmarkKeeper struct {
 	start      uint64
 	recordLoss func() error
 	logger     *slog.Logger
+	calls      *callMonitor
 
 	// expected is nil from a loss of data until the database has a new bookmark.
 	expected atomic.Pointer[bookmark]
@@ -194,14 +195,19 @@ func (k *bookmarkKeeper) adopt(ctx context.Context, old string) error {
 
 // replace stores a bookmark in the database, and then in DataDir.
 func (k *bookmarkKeeper) replace(ctx context.Context, old string, next bookmark, replicas map[int][2]position) error {
-	if err := guard.Isolate(func() error { return k.backend.SwapBookmark(ctx, old, next.String()) }); err != nil {
-		return fmt.Errorf("store method SwapBookmark: %w", err)
-	}
-	if text, err := k.read(ctx); err != nil {
+	err := k.calls.run(ctx, methodSwap, allPartitions, func(*call) error {
+		if err := k.backend.SwapBookmark(ctx, old, next.String()); err != nil {
+			return err
+		}
+		text, err := k.read(ctx)
+		if err == nil && text != next.String() {
+			err = fmt.Errorf("the database has %.80q instead of %q: "+
+				"give each node a database of its own, and check both methods of the bookmark", text, next)
+		}
 		return err
-	} else if text != next.String() {
-		return fmt.Errorf("store method Bookmark has returned %.80q after SwapBookmark stored %q: "+
-			"give each node a database of its own, and check both methods", text, next)
+	})
+	if err != nil {
+		return err
 	}
 	k.expected.Store(&next)
 	if k.path == "" || ctx.Err() != nil { // A node that has stopped waiting no longer has the lock of DataDir.

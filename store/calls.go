@@ -2,6 +2,7 @@ package store
 
 import (
 	"cmp"
+	"context"
 	"fmt"
 	"log/slog"
 	"maps"
@@ -23,7 +24,12 @@ const (
 	methodSave  method = "Save"
 	methodLoad  method = "Load"
 	methodDrop  method = "Drop"
+	methodSplit method = "Split"
+	methodSwap  method = "SwapBookmark"
 )
+
+// allPartitions takes the place of an index for a method that belongs to no partition.
+const allPartitions = -1
 
 const (
 	// applyHangTimeout is how long a call of Apply may take before it is a problem. Replicate waits equally long.
@@ -32,8 +38,8 @@ const (
 	copyHangTimeout = 30 * time.Second
 	// failureMemory is how long a failure remains a problem, unless the method succeeds for that partition.
 	failureMemory = 30 * time.Second
-	// failingWritesSpan is how long the writes of a partition must fail before the backend is examined.
-	failingWritesSpan = time.Second
+	// failingWritesSpan is how long all writes of a partition must fail before the backend is blamed.
+	failingWritesSpan = 2 * time.Second
 )
 
 // callMonitor runs the methods of the backend, and knows which of them fail or hang. It is safe for concurrent use.
@@ -72,9 +78,8 @@ type streak struct {
 	count       uint64
 	first, last time.Time
 	lastError   string
-	// isOfWrites says that the last failure was that of the node's own change. Such a change may simply be bad, so the
-	// streak is no problem until isConfirmed.
-	isOfWrites, isConfirmed bool
+	isOfWrites  bool // the last failure was that of the node's own change
+	isProblem   bool
 }
 
 // watch calls f, which calls a method of the backend. It turns a panic into an error, and names the method in any
@@ -103,35 +108,34 @@ func (m *callMonitor) watch(name method, partitions []int, f func(*call) error) 
 	return nil
 }
 
+// run is watch for one partition. A failure is a problem, unless ctx has caused it.
+func (m *callMonitor) run(ctx context.Context, name method, partition int, f func(*call) error) error {
+	err := m.watch(name, []int{partition}, f)
+	if err != nil && ctx.Err() == nil {
+		m.recordFailure(name, partition, err)
+	}
+	return err
+}
+
 // recordFailure makes the failure of a method a problem.
 func (m *callMonitor) recordFailure(name method, partition int, err error) {
-	m.mu.Lock()
-	m.extendStreakLocked(replicaMethod{name, partition}, err).isOfWrites = false
-	m.mu.Unlock()
-	m.confirmFailure(name, partition, err)
+	m.record(replicaMethod{name, partition}, false, err)
 }
 
-// recordFailedWrite notes that Apply has failed for a change of this node. It reports whether the writes have failed
-// for so long that the caller should examine the backend, and call confirmFailure if that is broken.
-func (m *callMonitor) recordFailedWrite(partition int, err error) (isDue bool) {
-	m.mu.Lock()
-	defer m.mu.Unlock()
-	s := m.extendStreakLocked(replicaMethod{methodApply, partition}, err)
-	s.isOfWrites = true
-	return !s.isConfirmed && s.last.Sub(s.first) >= failingWritesSpan
+// recordFailedWrite notes that Apply has failed for a change of this node. That is a problem only if it lasts.
+func (m *callMonitor) recordFailedWrite(partition int, err error) {
+	m.record(replicaMethod{methodApply, partition}, true, err)
 }
 
-// confirmFailure makes a streak a problem, and logs that once.
-func (m *callMonitor) confirmFailure(name method, partition int, err error) {
+// record extends a streak, and logs when that becomes a problem.
+func (m *callMonitor) record(key replicaMethod, isOfWrite bool, err error) {
 	m.mu.Lock()
-	s := m.streaks[replicaMethod{name, partition}]
-	isNew := s != nil && !s.isConfirmed
-	if isNew {
-		s.isConfirmed = true
-	}
+	s := m.extendStreakLocked(key, err)
+	isNew := !s.isProblem && (!isOfWrite || s.last.Sub(s.first) >= failingWritesSpan)
+	s.isOfWrites, s.isProblem = isOfWrite, s.isProblem || isNew
 	m.mu.Unlock()
 	if isNew {
-		m.logger.Warn("store method failed", "partition", topology.PartitionID(partition), "error", err)
+		m.logger.Warn("store method failed", "partition", key.partition, "error", err)
 	}
 }
 
@@ -189,7 +193,7 @@ func (m *callMonitor) faults(now time.Time) (faults []fault) {
 	}
 	maps.DeleteFunc(m.streaks, func(_ replicaMethod, s *streak) bool { return now.Sub(s.last) > failureMemory })
 	for key, s := range m.streaks {
-		if s.isConfirmed {
+		if s.isProblem {
 			faults = append(faults, fault{
 				replicaMethod: key, stopsWrites: s.isOfWrites, failures: s.count, text: s.lastError,
 			})
@@ -205,10 +209,11 @@ func (m *callMonitor) faults(now time.Time) (faults []fault) {
 // roles of a node whose problem has the role primary.
 func problemsOf(faults []fault, t *topology.Topology, nodeID string) (problems []topology.ServiceProblem) {
 	for _, f := range faults {
-		if f.partition >= len(t.Partitions) {
+		if max(f.partition, 0) >= len(t.Partitions) {
 			continue
 		}
-		kind, role := topology.ProblemHookFailing, f.role(t.Partitions[f.partition].Primary == nodeID)
+		first := max(f.partition, 0)
+		kind, role := topology.ProblemHookFailing, f.role(t.Partitions[first].Primary == nodeID)
 		if f.isHang && role != topology.RolePrimary {
 			kind = topology.ProblemHookSlow
 		}
@@ -218,16 +223,18 @@ func problemsOf(faults []fault, t *topology.Topology, nodeID string) (problems [
 		if i < 0 {
 			i = len(problems)
 			problems = append(problems, topology.ServiceProblem{
-				Kind: kind, Node: nodeID, Workload: topology.HookFor(role), Partition: f.partition, Error: f.text,
+				Kind: kind, Node: nodeID, Workload: topology.HookFor(role), Partition: first, Error: f.text,
 			})
 		}
-		problems[i].Partitions++
+		if f.partition != allPartitions {
+			problems[i].Partitions++
+		}
 		problems[i].Failures += f.failures
 	}
 	return problems
 }
 
-// role returns the role that the fault keeps the node from filling.
+// role returns the role that the fault keeps the node from filling. An optional method stands for itself.
 func (f fault) role(isPrimary bool) topology.Role {
 	switch {
 	case f.stopsWrites && isPrimary:
@@ -236,6 +243,8 @@ func (f fault) role(isPrimary bool) topology.Role {
 		return topology.RoleReplica
 	case f.method == methodDrop:
 		return topology.RoleNone
+	case f.method == methodSave || f.method == methodLoad:
+		return topology.RoleLearner
 	}
-	return topology.RoleLearner
+	return topology.Role(f.method)
 }

@@ -1,6 +1,7 @@
 package store_test
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -167,10 +168,10 @@ func (d *database) SwapBookmark(ctx context.Context, old, next string) error {
 
 // setup says how a lab differs from three durable nodes with all optional methods.
 type setup struct {
-	nodes           int
-	onlyFourMethods bool
-	isVolatile      bool
-	options         store.Options
+	nodes, partitions int
+	onlyFourMethods   bool
+	isVolatile        bool
+	options           store.Options
 	// beforeStart may use a node after store.New.
 	beforeStart func(*clusterkit.ClusterKit)
 }
@@ -193,7 +194,9 @@ func run(t *testing.T, s setup, test func(t *testing.T, l *lab)) {
 		for i := range l.databases {
 			l.databases[i].restore(contents{})
 		}
-		var options []clustertest.Option
+		options := []clustertest.Option{func(_ int, o *clusterkit.Options) {
+			o.Config.PartitionCount = cmp.Or(s.partitions, o.Config.PartitionCount)
+		}}
 		if s.isVolatile {
 			options = append(options, clustertest.Volatile)
 		}
@@ -257,7 +260,21 @@ func (l *lab) roles(partition int) (primary, follower int) {
 	return indexOf(p.Primary), indexOf(p.Replicas[i].Node)
 }
 
-// write tries the running nodes until one is the primary.
+// writeOnPrimary makes one attempt, on the primary that the newest topology names.
+func (l *lab) writeOnPrimary(ctx context.Context, key, value string) error {
+	var newest *clusterkit.Partition
+	for _, i := range l.Running() {
+		if p, err := l.Node(i).GetPartition(key); err == nil && (newest == nil || p.Epoch > newest.Epoch) {
+			newest = p
+		}
+	}
+	if newest == nil || newest.Primary == "" {
+		return clusterkit.ErrNotPrimary
+	}
+	return l.App(indexOf(newest.Primary)).Write(ctx, key, []byte(value))
+}
+
+// write follows the primary role for up to three seconds.
 func (l *lab) write(key, value string) error {
 	ctx, cancel := context.WithTimeout(l.t.Context(), 3*time.Second)
 	defer cancel()
@@ -265,13 +282,9 @@ func (l *lab) write(key, value string) error {
 		return errors.Is(err, clusterkit.ErrNotPrimary) || errors.Is(err, clusterkit.ErrNotReady) ||
 			errors.Is(err, clusterkit.ErrStopped)
 	}
-	var err error
-	for attempt := 0; attempt == 0 || (isRedirect(err) && pause(ctx, time.Millisecond) == nil); attempt++ {
-		for _, i := range l.Running() {
-			if err = l.App(i).Write(ctx, key, []byte(value)); !isRedirect(err) {
-				break
-			}
-		}
+	err := l.writeOnPrimary(ctx, key, value)
+	for isRedirect(err) && pause(ctx, time.Millisecond) == nil {
+		err = l.writeOnPrimary(ctx, key, value)
 	}
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -327,6 +340,16 @@ func (l *lab) underLoad(writers int, pause time.Duration, valueBytes int, f func
 		f()
 	}()
 	return l.failed - failedBefore
+}
+
+// atFixedRate starts calls whether or not the earlier ones have ended, as independent clients do.
+func (l *lab) atFixedRate(interval time.Duration, continues func(n int) bool, call func(n int)) {
+	var calls sync.WaitGroup
+	defer calls.Wait()
+	for n := 0; continues(n); n++ {
+		calls.Go(func() { call(n) })
+		time.Sleep(interval)
+	}
 }
 
 func (l *lab) await(what string, timeout time.Duration, condition func() bool) {

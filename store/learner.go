@@ -12,8 +12,8 @@ import (
 )
 
 const (
-	// A learner begins with batches of minReplayChanges, and doubles them while a call takes less than quickReplayTime.
-	// Writers may be waiting for the end of a call; see backlog.
+	// A learner begins with batches of minReplayChanges. Writers may be waiting for the end of a call, so it doubles
+	// them only while a call takes less than quickReplayTime, or hardly longer than the one before.
 	minReplayChanges = 16
 	quickReplayTime  = 250 * time.Millisecond
 )
@@ -28,10 +28,11 @@ var errLostDuringCopy = errors.New("the backend has lost its data during the cop
 //  4. It applies the held changes that are later, until none is left.
 type learner struct {
 	*Store
-	transition clusterkit.Transition
-	held       *backlog
-	beganIn    uint64 // the store generation
-	batchLimit int
+	transition     clusterkit.Transition
+	held           *backlog
+	beganIn        uint64 // the store generation
+	batchLimit     int
+	lastReplayTime time.Duration // of the last batch that raised batchLimit
 }
 
 // learn is the hook for RoleLearner.
@@ -60,7 +61,7 @@ func (l *learner) run(ctx context.Context) error {
 	received := &spool{dir: l.tempDir}
 	defer received.close()
 	defer context.AfterFunc(ctx, received.close)()
-	have := l.lockPartition(l.transition.Partition).progress
+	have := l.lockPartition(l.transition.Partition).progressForReturn()
 	l.mu.Unlock()
 	result, err := l.fetch(ctx, have, received)
 	if err != nil {
@@ -102,7 +103,7 @@ func (l *learner) load(ctx context.Context, saved io.Reader, result copyResult) 
 	index := l.transition.Partition
 	l.setProgress(index, progress{})
 	buffered := bufio.NewReaderSize(saved, bufferBytes)
-	err := l.runMethod(ctx, methodLoad, index, func(c *call) error {
+	err := l.calls.run(ctx, methodLoad, index, func(c *call) error {
 		var readErr error
 		err := l.backend.Load(ctx, index, readerFunc(func(b []byte) (int, error) {
 			c.showActivity()
@@ -123,24 +124,29 @@ func (l *learner) load(ctx context.Context, saved io.Reader, result copyResult) 
 		return errLostDuringCopy
 	}
 	p.progress = progress{isKnown: true, complete: result.From, newest: result.To}
+	p.mayHaveUnsentChange = false
 	return nil
 }
 
-// drainBacklog applies the held changes that are later than the position of the copy, and then ends the holding.
+// drainBacklog applies the held changes that are later than the position of the copy.
+//
+// Under load the backlog is never empty. So once a batch has taken all of it, new changes go to the queue again, where
+// they wait for the few that arrived during that batch.
 func (l *learner) drainBacklog(ctx context.Context, copied position) error {
 	// A held change of an earlier epoch is either in the copy, or the primary lacks it.
 	if epochStart := (position{Epoch: l.transition.Epoch}); epochStart.isAfter(copied) {
 		copied = epochStart
 	}
 	entries := &entryReader{from: bufio.NewReaderSize(&l.held.changes, bufferBytes)}
-	for read := initialCredit; ; {
+	for read, remaining := initialCredit, 0; ; {
 		p := l.lockPartition(l.transition.Partition)
+		if l.held.count == 0 || (l.held.isDraining && read == remaining) {
+			p.backlog, p.copied, p.busySince = nil, copied, time.Now()
+		}
 		l.held.isDraining = true
 		l.held.earn(read)
-		remaining, isLost := l.held.count, l.beganIn != l.generation
-		if remaining == 0 {
-			p.backlog, p.copied = nil, copied
-		}
+		remaining = l.held.count
+		isLost := l.beganIn != l.generation
 		l.mu.Unlock()
 		if isLost {
 			return errLostDuringCopy
@@ -183,8 +189,8 @@ func (l *learner) replay(ctx context.Context, entries *entryReader, limit int, a
 		l.setProgress(index, progress{}) // A copy may succeed where a change keeps failing.
 		return 0, err
 	}
-	if time.Since(began) < quickReplayTime {
-		l.batchLimit = min(2*l.batchLimit, maxBatchChanges)
+	if len(batch) == l.batchLimit {
+		l.adjustBatchLimit(time.Since(began))
 	}
 	p := l.lockPartition(index)
 	l.mu.Unlock()
@@ -193,6 +199,12 @@ func (l *learner) replay(ctx context.Context, entries *entryReader, limit int, a
 	}
 	l.record(batch)
 	return read, nil
+}
+
+func (l *learner) adjustBatchLimit(taken time.Duration) {
+	if l.lastReplayTime == 0 || taken < max(quickReplayTime, l.lastReplayTime*3/2) {
+		l.batchLimit, l.lastReplayTime = min(2*l.batchLimit, maxBatchChanges), taken
+	}
 }
 
 // discardBacklog frees the held changes of an attempt that can no longer succeed.

@@ -60,7 +60,7 @@ func (s *Store) open(start uint64, isVolatile bool, recordLoss func() error) (er
 	var replicas map[int][2]position
 	if hasBookmark {
 		s.bookmarks = &bookmarkKeeper{
-			backend: bookmarker, path: path, start: start, recordLoss: recordLoss, logger: s.logger,
+			backend: bookmarker, path: path, start: start, recordLoss: recordLoss, logger: s.logger, calls: s.calls,
 			writing: make(chan struct{}, 1),
 		}
 		err := s.within(s.lifetime, 2*probeTimeout, func(ctx context.Context) (err error) {
@@ -123,8 +123,8 @@ func (s *Store) close(ctx context.Context) error {
 	replicas := make(map[int][2]position)
 	for index := range s.ownership.Topology().Partitions {
 		err := s.await(ctx, index, func(p *partition) bool {
-			if p.isIdle() && p.progress.isKnown && !p.isAssumed {
-				replicas[index] = [2]position{p.progress.complete, p.progress.newest}
+			if have := p.progressForReturn(); p.isIdle() && have.isKnown {
+				replicas[index] = [2]position{have.complete, have.newest}
 			}
 			return p.isIdle()
 		})
@@ -159,13 +159,16 @@ func (s *Store) serve(listener net.Listener, handle streamHandler) {
 
 // advanceBookmark keeps dumps from passing for the database, until the node stops.
 func (s *Store) advanceBookmark() {
+	var err error
 	for ; wakeup.Wait(s.lifetime, s.changed); wakeup.Sleep(s.lifetime, probeInterval) {
+		wasFailing := err != nil
 		// Its context must outlast the node's, or a stop could leave a swap in flight after the last one.
-		if err := s.bookmarks.advance(s.applyCtx); err != nil {
-			wakeup.Signal(s.changed)
-			if !errors.Is(err, errDataReplaced) && s.lifetime.Err() == nil && !s.isReportedDown() {
-				s.logger.Warn("cannot advance the store's bookmark", "error", err)
-			}
+		if err = s.bookmarks.advance(s.applyCtx); err == nil {
+			continue
+		}
+		wakeup.Signal(s.changed)
+		if !wasFailing && !errors.Is(err, errDataReplaced) && s.lifetime.Err() == nil {
+			s.logger.Warn("cannot advance the store's bookmark; retrying", "error", err)
 		}
 	}
 }

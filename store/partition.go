@@ -2,7 +2,6 @@ package store
 
 import (
 	"context"
-	"fmt"
 	"time"
 
 	"github.com/skshohagmiah/clusterkit"
@@ -14,6 +13,9 @@ type partition struct {
 	progress progress
 	// isAssumed is true until the first transition shows whether the partition is as new as progress assumes.
 	isAssumed bool
+	// mayHaveUnsentChange says that Apply has failed for this node's own change, and may still have stored it. The
+	// series continues for the followers, but this replica's next return needs a copy.
+	mayHaveUnsentChange bool
 
 	// These fields decide which changes the replica accepts; see judge.
 	epoch         uint64   // the highest that the node has seen
@@ -36,6 +38,14 @@ func (p *partition) isIdle() bool { return !p.isBusy() && p.queued == 0 }
 
 // isStuck reports whether the replica has been busy for so long that further changes would only fill the memory.
 func (p *partition) isStuck() bool { return p.isBusy() && time.Since(p.busySince) > stuckTimeout }
+
+// progressForReturn returns the progress from which the replica may catch up.
+func (p *partition) progressForReturn() progress {
+	if p.isAssumed || p.mayHaveUnsentChange {
+		return progress{}
+	}
+	return p.progress
+}
 
 // lead returns the position from which the primary continues. If its data matches none, it names a new one. No other
 // replica has that position, so none can catch up across it.
@@ -171,7 +181,7 @@ func (s *Store) promote(ctx context.Context, t clusterkit.Transition) error {
 func (s *Store) drop(ctx context.Context, index int) error {
 	return s.exclusively(ctx, index, func() error {
 		s.setProgress(index, progress{})
-		return s.runMethod(ctx, methodDrop, index, func(*call) error { return s.backend.Drop(ctx, index) })
+		return s.calls.run(ctx, methodDrop, index, func(*call) error { return s.backend.Drop(ctx, index) })
 	})
 }
 
@@ -186,8 +196,9 @@ func (s *Store) split(ctx context.Context, splitter Splitter, split clusterkit.S
 		s.history.clear() // Its changes would put keys back into the parent.
 		s.mu.Unlock()
 
-		if err := splitter.Split(ctx, split); err != nil {
-			return fmt.Errorf("store method Split: %w", err)
+		err := s.calls.run(ctx, methodSplit, split.From, func(*call) error { return splitter.Split(ctx, split) })
+		if err != nil {
+			return err
 		}
 
 		child := s.lockPartition(split.Into)
@@ -196,6 +207,7 @@ func (s *Store) split(ctx context.Context, splitter Splitter, split clusterkit.S
 			inherited = progress{}
 		}
 		parent.progress, child.progress, child.isAssumed = inherited, inherited, false
+		child.mayHaveUnsentChange = parent.mayHaveUnsentChange
 		return nil
 	})
 }

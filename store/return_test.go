@@ -119,6 +119,31 @@ func TestReturn_AChangeThatThePrimaryLacksIsUndone(t *testing.T) {
 	})
 }
 
+func TestReturn_AChangeThatFailedOnThePrimaryIsUndone(t *testing.T) {
+	run(t, setup{}, func(t *testing.T, l *lab) {
+		key := l.keyIn(0, "key")
+		l.mustWrite(key, "old")
+		primary, _ := l.roles(0)
+		d := &l.databases[primary]
+		d.setInterceptor(func(ctx context.Context, method string, _ int, changes []store.Change) error {
+			if method != "Apply" {
+				return nil
+			}
+			d.repair()
+			return errors.Join(d.Apply(ctx, changes), errBroken) // The response to the commit is lost.
+		})
+		if err := l.App(primary).Write(t.Context(), key, []byte("new")); !errors.Is(err, clusterkit.ErrUnknown) {
+			t.Errorf("got %v, want ErrUnknown", err)
+		}
+		l.stop(primary)
+		l.start(primary)
+		l.awaitHealth()
+		if l.restartInTurn(); l.loads() != 1 {
+			t.Errorf("the nodes have copied %d partitions, want 1", l.loads())
+		}
+	})
+}
+
 func TestReturn_AnOldDumpNeverWins(t *testing.T) {
 	stopInTurn := func(l *lab) {
 		l.stop(0)

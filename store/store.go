@@ -9,6 +9,7 @@ import (
 	"io"
 	"log/slog"
 	"sync"
+	"sync/atomic"
 
 	"github.com/skshohagmiah/clusterkit"
 	"github.com/skshohagmiah/clusterkit/hooks/ownership"
@@ -44,8 +45,8 @@ type Backend interface {
 	// nil only when they are on disk. The slice is valid only during the call. ctx ends when the node stops.
 	//
 	// After an error, the store tries again with smaller batches, so a change that Apply rejects fails only its own
-	// write. If Apply has not stored that change, wrap clusterkit.ErrInvalid to tell the writer so. After other errors
-	// the store may repeat an earlier change, or pass no changes, to see whether the backend still works.
+	// write. Reject a change with an error that wraps clusterkit.ErrInvalid. Any other error says that the database
+	// may be broken, and may have stored the change. After 2 s of those and no success, the primary role moves.
 	Apply(ctx context.Context, changes []Change) error
 	// Save writes the data of a partition, in any format that Load reads. Apply runs concurrently, and the output
 	// may have any of them, so a scan in pages is as good as a snapshot. ctx ends when the copy is abandoned.
@@ -81,7 +82,8 @@ type Bookmarker interface {
 // Splitter is a [Backend] that lets Admin.SplitPartitions double the number of partitions.
 type Splitter interface {
 	// Split moves each key for which s.Moves is true from the partition s.From to s.Into. No change of either is
-	// applied during it, and writes wait. A node that crashes during a split calls it again. An error stops the node.
+	// applied during it. Writes to all partitions of the node wait for all these calls, even if one hangs. A node that
+	// crashes during a split calls it again. An error stops the node.
 	Split(ctx context.Context, s clusterkit.Split) error
 }
 
@@ -117,6 +119,8 @@ type Store struct {
 	calls     *callMonitor
 	bookmarks *bookmarkKeeper // nil unless the backend is a Bookmarker
 	counters  counters
+	// lastApplyTime is the duration of the last batch of the queue.
+	lastApplyTime atomic.Int64
 
 	queued   chan struct{} // wakes the goroutine that applies the queue
 	changed  chan struct{} // wakes the goroutine that advances the bookmark

@@ -89,6 +89,32 @@ func TestWrite_SharesCallsOfApply(t *testing.T) {
 	})
 }
 
+func TestWrite_KeepsItsBatchesOnASlowDatabaseWithOneWriter(t *testing.T) {
+	run(t, setup{partitions: 64}, func(t *testing.T, l *lab) {
+		for i := range 3 {
+			lock := make(chan struct{}, 1)
+			l.databases[i].setInterceptor(func(ctx context.Context, method string, _ int, _ []store.Change) error {
+				if method != "Apply" {
+					return nil
+				}
+				lock <- struct{}{}
+				defer func() { <-lock }()
+				return pause(ctx, 250*time.Millisecond)
+			})
+		}
+		var slowest atomic.Int64
+		l.atFixedRate(20*time.Millisecond, func(n int) bool { return n < 500 }, func(n int) {
+			began := time.Now()
+			if _ = l.write(fmt.Sprint(n), "value"); int64(time.Since(began)) > slowest.Load() {
+				slowest.Store(int64(time.Since(began)))
+			}
+		})
+		if taken := time.Duration(slowest.Load()); l.failed > 0 || taken > 2500*time.Millisecond {
+			t.Errorf("%d writes have failed, and the slowest took %v", l.failed, taken)
+		}
+	})
+}
+
 func (l *lab) increment(ctx context.Context, node int, key string) error {
 	return l.App(node).Update(ctx, key, func(_ context.Context, partition int) ([]byte, error) {
 		count, _ := strconv.Atoi(l.databases[node].get(partition, key))
@@ -163,11 +189,13 @@ func TestWrite_ABadChangeFailsOnlyItself(t *testing.T) {
 						time.Sleep(53 * time.Millisecond)
 					}
 				}
-				insist() // in a partition that has never had a change
+				if errors.Is(test.want, clusterkit.ErrInvalid) {
+					insist() // No other write shows that the backend works.
+				}
 				if failed := l.underLoad(8, 20*time.Millisecond, 0, insist); failed > 0 {
 					t.Errorf("%d other writes have failed", failed)
 				}
-				if insist(); l.latest().Version != version {
+				if l.latest().Version != version {
 					t.Errorf("the cluster has reacted: %+v", l.Node(0).Health())
 				}
 				l.values[key] = ""
@@ -223,7 +251,6 @@ func TestApply_AFaultOnAFollowerAffectsOnlyItsReplica(t *testing.T) {
 
 func TestApply_AFaultOnAPrimaryMovesItsRole(t *testing.T) {
 	eachFault(t, setup{}, func(t *testing.T, l *lab, breakMethod func(int, string)) {
-		l.fill("before")
 		primary, _ := l.roles(0)
 		breakMethod(primary, "Apply")
 		_ = l.write(l.keyIn(0, "first"), "value")
@@ -308,6 +335,48 @@ func TestCopy_TakesMinutesUnderLoad(t *testing.T) {
 					t.Errorf("in sync is %v after %d failed writes and %d copies, want true, 0 and 6",
 						l.isInSync(0, learner), l.failed, l.loads())
 				}
+			})
+		})
+	}
+}
+
+func TestCopy_EndsAlthoughChangesArriveDuringEachCall(t *testing.T) {
+	run(t, setup{}, func(t *testing.T, l *lab) {
+		_, learner := l.roles(0)
+		l.Kill(learner)
+		l.databases[learner].setInterceptor(func(ctx context.Context, method string, _ int, _ []store.Change) error {
+			times := map[string]time.Duration{"Load": 5 * time.Second, "Apply": 300 * time.Millisecond}
+			return pause(ctx, times[method])
+		})
+		l.start(learner)
+		hasEnded := false
+		l.atFixedRate(10*time.Millisecond, func(n int) bool {
+			hasEnded = l.isInSync(0, learner)
+			return n < 3000 && !hasEnded
+		}, func(n int) { _ = l.write(l.keyIn(0, fmt.Sprint(n, "-")), "value") })
+		if l.databases[learner].repair(); !hasEnded || l.failed > 0 {
+			t.Errorf("after 30 s, in sync is %v, and %d writes have failed", hasEnded, l.failed)
+		}
+	})
+}
+
+func TestHealth_NamesTheOptionalMethods(t *testing.T) {
+	for method, fault := range map[string]string{"Split": "hang", "SwapBookmark": "error"} {
+		t.Run(method, func(t *testing.T) {
+			run(t, setup{}, func(t *testing.T, l *lab) {
+				repaired, repair := context.WithCancel(t.Context())
+				defer repair()
+				l.databases[1].setInterceptor(func(_ context.Context, called string, _ int, _ []store.Change) error {
+					if called != method || repaired.Err() != nil {
+						return nil
+					}
+					return faults[fault](repaired.Done())
+				})
+				l.fill("key")
+				if err := l.Node(0).Admin().SplitPartitions(t.Context(), 12); err != nil {
+					t.Fatal(err)
+				}
+				l.awaitProblem(1, "store method "+method)
 			})
 		})
 	}

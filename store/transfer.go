@@ -165,7 +165,7 @@ func (s *Store) checkPrimary(request copyRequest) error {
 
 // save calls Save, and then checks that the database was not emptied before.
 func (s *Store) save(ctx context.Context, index int, body io.Writer, abandon func()) error {
-	err := s.runMethod(ctx, methodSave, index, func(c *call) error {
+	err := s.calls.run(ctx, methodSave, index, func(c *call) error {
 		return s.backend.Save(ctx, index, writerFunc(func(b []byte) (int, error) {
 			defer c.showActivity()
 			n, err := body.Write(b)
@@ -179,15 +179,6 @@ func (s *Store) save(ctx context.Context, index int, body io.Writer, abandon fun
 		return err
 	}
 	return s.bookmarks.verify(ctx)
-}
-
-// runMethod calls a method of the backend for one partition. A failure is a problem, unless ctx has caused it.
-func (s *Store) runMethod(ctx context.Context, name method, index int, f func(*call) error) error {
-	err := s.calls.watch(name, []int{index}, f)
-	if err != nil && ctx.Err() == nil {
-		s.calls.recordFailure(name, index, err)
-	}
-	return err
 }
 
 type writerFunc func([]byte) (int, error)

@@ -135,7 +135,7 @@ const (
 var owners = []owner{
 	// One package wraps each large library, so an upgrade concerns only that package. Benchmarks build other systems.
 	{"github.com/hashicorp/memberlist", "gossip  bench/..."},
-	{"github.com/hashicorp/raft-boltdb/...  go.etcd.io/bbolt/...", "raftstore/internal/disk  bench/...  examples/bbolt"},
+	{"github.com/hashicorp/raft-boltdb/...  go.etcd.io/bbolt/...", "raftstore/internal/disk  bench/...  examples/..."},
 	{"github.com/hashicorp/...", "raftstore  raftstore/internal/...  raftstore/recovery  bench/..."},
 	{"github.com/buraksezer/consistent", "ring/hashring  bench/..."},
 	{"github.com/cockroachdb/pebble/...", "replica/internal/storage/...  bench/...  examples/..."},
