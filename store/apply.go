@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"runtime"
 	"slices"
 	"time"
 
@@ -138,6 +139,7 @@ func (s *Store) applyQueue() {
 			if !wakeup.Wait(s.applyCtx, s.queued) {
 				return
 			}
+			runtime.Gosched() // The writers that are ready to run join this batch.
 			continue
 		}
 		successor, began := time.AfterFunc(s.stallTimeout(), s.applyQueue), time.Now()
