@@ -144,7 +144,7 @@ func (s *Store) applyQueue() {
 		}
 		successor, began := time.AfterFunc(s.stallTimeout(), s.applyQueue), time.Now()
 		s.apply(&b)
-		s.lastApplyTime.Store(int64(time.Since(began)))
+		s.applyTimes[1].Store(s.applyTimes[0].Swap(int64(time.Since(began))))
 		if !successor.Stop() {
 			return
 		}
@@ -153,8 +153,10 @@ func (s *Store) applyQueue() {
 
 // stallTimeout returns when another goroutine takes over from a call of Apply. It follows the speed of the backend. If
 // every call took 120 ms, a new one each 100 ms would only queue for the database's lock, with ever smaller batches.
+// One slow call among quick ones changes nothing, because it may concern only its own partition.
 func (s *Store) stallTimeout() time.Duration {
-	return min(minStallTimeout+2*time.Duration(s.lastApplyTime.Load()), maxStallTimeout)
+	usual := time.Duration(min(s.applyTimes[0].Load(), s.applyTimes[1].Load()))
+	return min(minStallTimeout+2*usual, maxStallTimeout)
 }
 
 // take moves changes from the queue to b, and marks their partitions as busy. It returns false if there are none.

@@ -130,8 +130,8 @@ func (l *learner) load(ctx context.Context, saved io.Reader, result copyResult) 
 
 // drainBacklog applies the held changes that are later than the position of the copy.
 //
-// Under load the backlog is never empty. So once a batch has taken all of it, new changes go to the queue again, where
-// they wait for the few that arrived during that batch.
+// Under load the backlog is never empty. So once a batch has taken all of it, and one more can take the rest, new
+// changes go to the queue again. They wait there for that last batch.
 func (l *learner) drainBacklog(ctx context.Context, copied position) error {
 	// A held change of an earlier epoch is either in the copy, or the primary lacks it.
 	if epochStart := (position{Epoch: l.transition.Epoch}); epochStart.isAfter(copied) {
@@ -140,7 +140,7 @@ func (l *learner) drainBacklog(ctx context.Context, copied position) error {
 	entries := &entryReader{from: bufio.NewReaderSize(&l.held.changes, bufferBytes)}
 	for read, remaining := initialCredit, 0; ; {
 		p := l.lockPartition(l.transition.Partition)
-		if l.held.count == 0 || (l.held.isDraining && read == remaining) {
+		if l.held.count == 0 || (l.held.isDraining && read == remaining && l.held.count <= l.batchLimit) {
 			p.backlog, p.copied, p.busySince = nil, copied, time.Now()
 		}
 		l.held.isDraining = true

@@ -119,8 +119,8 @@ type Store struct {
 	calls     *callMonitor
 	bookmarks *bookmarkKeeper // nil unless the backend is a Bookmarker
 	counters  counters
-	// lastApplyTime is the duration of the last batch of the queue.
-	lastApplyTime atomic.Int64
+	// applyTimes has the durations of the last two batches of the queue.
+	applyTimes [2]atomic.Int64
 
 	queued   chan struct{} // wakes the goroutine that applies the queue
 	changed  chan struct{} // wakes the goroutine that advances the bookmark

@@ -115,6 +115,28 @@ func TestWrite_KeepsItsBatchesOnASlowDatabaseWithOneWriter(t *testing.T) {
 	})
 }
 
+func TestWrite_DoesNotWaitForASlowPartition(t *testing.T) {
+	run(t, setup{}, func(t *testing.T, l *lab) {
+		primary, _ := l.roles(0)
+		l.databases[primary].setInterceptor(func(ctx context.Context, _ string, p int, c []store.Change) error {
+			if hasPartition(0, p, c) {
+				return pause(ctx, time.Second)
+			}
+			return nil
+		})
+		var delayed atomic.Int64
+		l.atFixedRate(23*time.Millisecond, func(n int) bool { return n < 600 }, func(n int) {
+			began := time.Now()
+			if _ = l.write(l.keyIn(n%6, fmt.Sprint(n, "-")), "value"); n%6 != 0 && time.Since(began) > time.Second/4 {
+				delayed.Add(1)
+			}
+		})
+		if l.failed > 0 || delayed.Load() > 25 {
+			t.Errorf("%d writes have failed, and %d of 500 in other partitions were late", l.failed, delayed.Load())
+		}
+	})
+}
+
 func (l *lab) increment(ctx context.Context, node int, key string) error {
 	return l.App(node).Update(ctx, key, func(_ context.Context, partition int) ([]byte, error) {
 		count, _ := strconv.Atoi(l.databases[node].get(partition, key))
