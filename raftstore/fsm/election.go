@@ -112,7 +112,7 @@ func (d *draft) bestReplica(p *topology.Partition, match func(*topology.Replica)
 }
 
 // bestByState returns the best running in-sync replica. If there is none, it returns nil, unless allowUnclean permits
-// a replica that may be missing writes.
+// a replica that may be missing writes. One that is up to date then comes first.
 func (d *draft) bestByState(p *topology.Partition, allowUnclean bool) *topology.Replica {
 	// Lagging and leaving replicas have complete copies, so they are better choices than a learner.
 	preference := []topology.ReplicaState{
@@ -121,6 +121,9 @@ func (d *draft) bestByState(p *topology.Partition, allowUnclean bool) *topology.
 	}
 	for _, state := range preference {
 		best := d.bestReplica(p, func(r *topology.Replica) bool { return r.State == state && !p.HasFullerReplica(r) })
+		if best == nil && allowUnclean && state == topology.ReplicaInSync {
+			best = d.bestReplica(p, func(r *topology.Replica) bool { return r.UpToDate && !p.HasFullerReplica(r) })
+		}
 		if best != nil || !allowUnclean {
 			return best
 		}

@@ -107,6 +107,24 @@ func TestReadmission_KeepsInSyncReplicasEqual(t *testing.T) {
 	}
 }
 
+func TestUncleanElection_PrefersTheReplicaThatIsUpToDate(t *testing.T) {
+	t.Parallel()
+	for _, order := range [][2]string{{"b", "c"}, {"c", "b"}} {
+		stale, upToDate := order[0], order[1]
+		s := script{t: t, topo: &topology.Topology{}}
+		for _, line := range []string{
+			"bootstrap rf=3", "register a b c uses-write", "place 0 a b c", "ack 0 b copied", "ack 0 c copied",
+			"fail " + stale + " silence", "fail " + upToDate + " silence", "fail a silence",
+			"register b c inc=1 uses-write", "remove a force",
+		} {
+			s.run(line)
+		}
+		if s.topo.Partitions[0].Primary != upToDate {
+			t.Errorf("want the primary %s, got\n%s", upToDate, formatTopology(s.topo))
+		}
+	}
+}
+
 func TestReadmission_ReplacesTheLastInSyncReplicaIfThatIsEmptied(t *testing.T) {
 	t.Parallel()
 	for returnOfB, wantPrimary := range map[string]string{"inc=2 stopped=1": "b", "inc=2": ""} {
