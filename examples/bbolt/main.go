@@ -1,11 +1,4 @@
-// Command bbolt is a sharded and replicated key-value store with a bbolt file on each node. backend.go has the whole
-// storage code, and package store does the rest. To run it:
-//
-//	go build
-//	NODE_ID=node-1 DATA_DIR=data/1 HTTP_ADDR=127.0.0.1:8080 ./bbolt &
-//	NODE_ID=node-2 DATA_DIR=data/2 HTTP_ADDR=127.0.0.1:8081 APP_ADDR=127.0.0.1:9081 JOIN_ADDR=127.0.0.1:8080 ./bbolt &
-//	curl -X PUT -d blue localhost:9080/color
-//	curl localhost:9081/color # blue
+// Command bbolt is a sharded and replicated key-value store with a bbolt file on each node. README.md explains it.
 package main
 
 import (
