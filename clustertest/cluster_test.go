@@ -433,9 +433,6 @@ func TestCheckStore_PassesATable(t *testing.T) {
 }
 
 func TestCheckStore_PassesItsExample(t *testing.T) {
-	if bubble.RaceEnabled && testing.Short() {
-		t.Skip("the race detector makes it slow")
-	}
 	t.Parallel()
 	testMemory(t)
 }
