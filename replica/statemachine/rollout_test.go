@@ -353,7 +353,7 @@ func TestRollout_ANodeThatJoinsATrialKeepsItsOldState(t *testing.T) {
 }
 
 // Nothing shows which of two builds with the new checksum is the faulty one, so the fix halts too.
-func TestRollback_GetsThroughAfterTheFixOfANewChecksumHasHalted(t *testing.T) {
+func TestRollback_GetsThroughAfterTheFixOfTheNewChecksumHasHalted(t *testing.T) {
 	runRollouts(t, []int{3}, func(t *testing.T, r *rollout) {
 		r.wantDeployed(withChecksumVersion2(doublingBinary), 0, 1)
 		r.addWithNote()
