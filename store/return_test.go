@@ -228,7 +228,11 @@ func TestBookmark_ReportsADatabaseThatIsDown(t *testing.T) {
 				l.databases[1].setInterceptor(func(context.Context, string, int, []store.Change) error {
 					return fault(repaired.Done())
 				})
-				l.await("it is reported", 7*time.Second, func() bool {
+				limit := time.Second
+				if name == "hang" {
+					limit += 5 * time.Second
+				}
+				l.await("it is reported", limit, func() bool {
 					return l.latest().Node("node-1").Impairment == clusterkit.ImpairmentStoreDown
 				})
 				for partition := range 6 {

@@ -49,7 +49,7 @@ type Backend interface {
 	// may be broken, and may have stored the change. After 2 s of those and no success, the primary role moves.
 	Apply(ctx context.Context, changes []Change) error
 	// Save writes the data of a partition, in any format that Load reads. Apply runs concurrently, and the output
-	// may have any of them, so a scan in pages is as good as a snapshot. ctx ends when the copy is abandoned.
+	// may have any of its changes, so a scan in pages is as good as a snapshot. ctx ends when the copy is abandoned.
 	Save(ctx context.Context, partition int, to io.Writer) error
 	// Load replaces the data of a partition with what Save has written on another node. It is called only when all of
 	// that has arrived, and need not be atomic. With StorageDurable, it returns nil only when the data is on disk.
@@ -94,7 +94,7 @@ type Options struct {
 	// covers a minute of 2,000 changes per second with 500 bytes each.
 	HistoryBytes int
 	// TempDir is the directory in which a copy waits until it is complete, together with the changes that arrive
-	// during it. It needs room for the partitions that the node copies concurrently, which Config.NodeCopies limits.
+	// during it. It needs room for the partitions that the node copies concurrently, which NodeCopies limits.
 	// Default: Options.DataDir of the node.
 	TempDir string
 }
