@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/skshohagmiah/clusterkit"
+	internalnode "github.com/skshohagmiah/clusterkit/internal/node"
 	"github.com/skshohagmiah/clusterkit/internal/tablehost"
 	"github.com/skshohagmiah/clusterkit/internal/util/wakeup"
 	"github.com/skshohagmiah/clusterkit/topology"
@@ -122,6 +123,23 @@ func (c *Cluster[A]) checkHealth(ctx context.Context) error {
 				return errors.New(p.Message)
 			}
 		}
+	}
+	return checkVoters(nodes)
+}
+
+// checkVoters returns nil if the voters agree on who they are. A node is ready as soon as it has its own vote. If the
+// leader is cut off before another voter knows of that vote, the election can take ten seconds.
+func checkVoters(nodes map[string]*clusterkit.ClusterKit) error {
+	var agreed []string
+	for id, kit := range nodes {
+		voters := slices.Sorted(slices.Values(internalnode.Of(kit).Consensus().Voters))
+		if self := tablehost.Of(kit).Topology().Node(id); self == nil || !slices.Contains(voters, self.UUID) {
+			continue
+		}
+		if agreed != nil && !slices.Equal(voters, agreed) {
+			return errors.New("the nodes know different voters")
+		}
+		agreed = voters
 	}
 	return nil
 }
