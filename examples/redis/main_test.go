@@ -3,6 +3,7 @@
 package main
 
 import (
+	"context"
 	"errors"
 	"net/http"
 	"strings"
@@ -30,9 +31,7 @@ func TestRedis_SurvivesOneFailureAtATime(t *testing.T) {
 	_, err := d.StartNode(ctx)
 	must(t, err)
 	settle()
-	for _, s := range d.servers {
-		must(t, s.Eval(ctx, saveOldRecords, nil).Err())
-	}
+	old := d.readRecords(ctx, t)
 	must(t, d.servers["node-3"].Save(ctx).Err())
 
 	t.Log("Killing node-1. It returns later, with a Redis that has missed writes and deletes.")
@@ -69,24 +68,36 @@ func TestRedis_SurvivesOneFailureAtATime(t *testing.T) {
 	t.Log("No acknowledged write is lost, no deleted key has returned, and no read has seen an empty server.")
 
 	t.Log("As a control, rolling the servers back in a way that their nodes cannot notice.")
-	for _, s := range d.servers {
-		must(t, s.Eval(ctx, restoreOldRecords, nil).Err())
-	}
+	d.replaceRecords(ctx, t, old)
 	if err := l.VerifyAll(ctx); !errors.Is(err, kvload.ErrLost) || !errors.Is(err, kvload.ErrReturned) {
 		t.Fatalf("got %v, want both lost writes and deleted keys that have returned", err)
 	}
 	t.Log("  The same check now finds lost writes and deleted keys, as it should.")
 }
 
-// These scripts roll the records back, and leave the bookmark in place.
-const (
-	saveOldRecords = `
-for _, key in ipairs(redis.call('KEYS', 'node-*:partition-*')) do redis.call('COPY', key, 'old:' .. key) end
-return 0`
-	restoreOldRecords = `
-for _, key in ipairs(redis.call('KEYS', 'old:*')) do redis.call('RENAME', key, key:sub(#'old:' + 1)) end
-return 0`
-)
+// readRecords returns the records of each partition, from one of its replicas.
+func (d *deployment) readRecords(ctx context.Context, t *testing.T) map[string]map[string]string {
+	doc, err := d.Topology(ctx)
+	must(t, err)
+	records := make(map[string]map[string]string)
+	for partition, ids := range cluster.Holders(doc) {
+		records[partition], err = d.servers[ids[0]].HGetAll(ctx, ids[0]+":"+partition).Result()
+		must(t, err)
+	}
+	return records
+}
+
+// replaceRecords changes all servers, because any may have the primary roles by now. It leaves the bookmarks in place.
+func (d *deployment) replaceRecords(ctx context.Context, t *testing.T, records map[string]map[string]string) {
+	for id, s := range d.servers {
+		for partition, fields := range records {
+			must(t, s.Del(ctx, id+":"+partition).Err())
+			if len(fields) > 0 {
+				must(t, s.HSet(ctx, id+":"+partition, fields).Err())
+			}
+		}
+	}
+}
 
 func TestRedis_SplitsUnderLoad(t *testing.T) {
 	t.Parallel()
