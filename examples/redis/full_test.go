@@ -63,15 +63,17 @@ func (d *deployment) refusesValues(ctx context.Context, t *testing.T, node strin
 	must(t, d.client.Verify(ctx, "refused", ""))
 }
 
-// waitFullReported waits until the cluster's health names a full node, or until it names none.
+// waitFullReported waits until the health on every node names a full one, or none. Any of them may be the primary.
 func (d *deployment) waitFullReported(ctx context.Context, t *testing.T, want bool) {
 	must(t, cluster.Poll(ctx, "the health to follow the servers", func() error {
-		var health struct{ Problems []clusterkit.Problem }
-		if err := d.Get(ctx, "/health/detailed", &health); err != nil {
-			return err
-		}
-		if strings.Contains(fmt.Sprint(health.Problems), "full") != want {
-			return fmt.Errorf("the health is %v", health)
+		for _, n := range d.Running() {
+			var health struct{ Problems []clusterkit.Problem }
+			if err := n.Get(ctx, "/health/detailed", &health); err != nil {
+				return err
+			}
+			if strings.Contains(fmt.Sprint(health.Problems), "full") != want {
+				return fmt.Errorf("the health on %s is %v", n.ID, health)
+			}
 		}
 		return nil
 	}))
