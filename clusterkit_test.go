@@ -345,7 +345,7 @@ func TestOptionsFromEnv_NamesEveryBadVariable(t *testing.T) {
 		"RAFT_BIND_ADDR=2", "GOSSIP_BIND_ADDR=3", "BOOTSTRAP=maybe", "INITIAL_MEMBERS=a:1", "BOOTSTRAP_EXPECT=0",
 		"NODE_NAME=" + long, "ZONE=" + long, "WEIGHT=99999999", "FORWARD_ONLY=y", "NON_VOTER=y", "WITHDRAW=-1s",
 		"LOG_LEVEL=loud", "CLUSTER_NAME=" + long, "PARTITION_COUNT=99999", "REPLICATION_FACTOR=99", "HASH=crc",
-		"ROLE_CHANGE_TIMEOUT=1ms",
+		"ROLE_CHANGE_TIMEOUT=1ms", "CLUSTER_SECRET=s3cret",
 		"MIN_LEASE=1h", "ON_QUORUM_LOSS=pray", "TLS_CA=missing", "TLS_CERT=missing", "TLS_KEY=s3cret", "TLS_DOMAIN=a b",
 		"TLS_HTTP=yes", "GOSSIP_KEYS=s3cret!", "AUTH_TOKEN=s3cret", "AUTH_READS=y", "INSECURE=y", "ALLOWED_CIDRS=10",
 		`ROLES=[{"name":"app","tokens":["s3cret"]}]`, `CLIENT_LIMITS={"bytes":1}`, "TOTAL_CLIENT_LIMITS=5",
@@ -354,6 +354,7 @@ func TestOptionsFromEnv_NamesEveryBadVariable(t *testing.T) {
 		"NODE_ID=", "HTTP_ADDR=", "WITHDRAW=soon", "WEIGHT=-1", "GOSSIP_KEYS=s3cretAA", "GOSSIP_KEYS_FILE=s3cret",
 		"AUTH_TOKEN_FILE="+fileWith(t, "\n"), "AUTH_TOKEN_FILE="+fileWith(t, "s3cret"), "ROLES=[] []", "ROLES={}",
 		`ROLES=[{"s3cret":"app"}]`, `ROLES=[{"name":"app","grants":[{"table":"kv","prefx":"a/"}]}]`,
+		"CLUSTER_SECRET_FILE=s3cret", "CLUSTER_SECRET_FILE="+fileWith(t, "s3cret"),
 		"HTTP_NAMES=*.example.com", "HTTP_NAMES=https://a.example", "HTTP_NAMES=a.example b.example",
 	) {
 		check(pair)
@@ -365,7 +366,7 @@ func TestOptionsFromEnv_NamesEveryBadVariable(t *testing.T) {
 // The program could still complete these options, so only NewClusterKit can reject them.
 func TestOptionsFromEnv_NewClusterKitNamesVariables(t *testing.T) {
 	for pair, want := range map[string]string{
-		"RAFT_ADDR=10.0.0.5:9001": "TLS_CERT", "TLS_HTTP=mutual": "TLS_KEY",
+		"RAFT_ADDR=10.0.0.5:9001": "CLUSTER_SECRET", "TLS_HTTP=mutual": "TLS_KEY",
 		"FORWARD_SERVICES=kv": "FORWARD_SERVICES", "AUTH_READS=true": "AUTH_READS",
 	} {
 		o, err := optionsFrom(t, pair)

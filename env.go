@@ -10,6 +10,7 @@ import (
 	"net/http"
 	"net/netip"
 	"os"
+	"slices"
 	"strconv"
 	"strings"
 	"time"
@@ -55,6 +56,7 @@ import (
 //	MIN_LEASE            Failover.MinLease           50ms
 //	ROLE_CHANGE_TIMEOUT  Failover.RoleChangeTimeout  2m
 //	ON_QUORUM_LOSS       Failover.OnQuorumLoss       fence or serve
+//	CLUSTER_SECRET       Security.Secret             the output of "clusterkit keys generate"
 //	TLS_CA               Security.TLS.CA             /tls/ca.pem
 //	TLS_CERT             Security.TLS.Cert           /tls/node.pem
 //	TLS_KEY              Security.TLS.Key            /tls/node-key.pem
@@ -71,9 +73,9 @@ import (
 //	CLIENT_LIMITS        Security.ClientLimits       {"connections":100}
 //	TOTAL_CLIENT_LIMITS  Security.TotalClientLimits  {"watches":5000}
 //
-// GOSSIP_KEYS, AUTH_TOKEN and ROLES hold secrets. An environment leaks more easily than a file, so prefer
-// GOSSIP_KEYS_FILE, AUTH_TOKEN_FILE and ROLES_FILE, which name a file that holds the value. AUTH_TOKEN and ROLES
-// require credentials for your own handlers only if you wrap them with [ClusterKit.Authenticate].
+// CLUSTER_SECRET, GOSSIP_KEYS, AUTH_TOKEN and ROLES are confidential. An environment leaks more easily than a file, so
+// prefer the same names with _FILE, such as CLUSTER_SECRET_FILE, which name a file that holds the value. Tokens
+// are required for your own handlers only if you wrap them with [ClusterKit.Authenticate].
 //
 // BOOTSTRAP=false is the same as no value, so "node-1" still creates a cluster unless it is told whom to join.
 //
@@ -82,7 +84,7 @@ import (
 // load balancer takes no time from the last requests. Above 4s, a pod therefore needs more than its default 30 s.
 //
 // The error names every variable with a bad value, one on each line, and never quotes a secret. What the program can
-// still add, such as certificates for an address that needs them, is checked by NewClusterKit. Its error then names
+// still add, such as a secret for an address that needs one, is checked by NewClusterKit. Its error then names
 // the variable too.
 func OptionsFromEnv() (Options, error) {
 	o := Options{Config: &Config{}, fromEnv: true}
@@ -154,6 +156,7 @@ func envVariables(o *Options, files *TLS) []envVariable {
 		{"MIN_LEASE", "Failover.MinLease", into(&o.Failover.MinLease, parseDuration)},
 		{"ROLE_CHANGE_TIMEOUT", "Failover.RoleChangeTimeout", into(&o.Failover.RoleChangeTimeout, parseDuration)},
 		{"ON_QUORUM_LOSS", "Failover.OnQuorumLoss", into(&o.Failover.OnQuorumLoss, parseText)},
+		{"CLUSTER_SECRET", "Security.Secret", into(&security.Secret, parseText)},
 		{"TLS_CA", "Security.TLS.CA", into(&files.CA, parsePath)},
 		{"TLS_CERT", "Security.TLS.Cert", into(&files.Cert, parsePath)},
 		{"TLS_KEY", "Security.TLS.Key", into(&files.Key, parsePath)},
@@ -174,7 +177,7 @@ func envVariables(o *Options, files *TLS) []envVariable {
 
 // source returns the variable that supplies the value: v itself, or for a secret the one that names its file.
 func (v envVariable) source() string {
-	isSecret := v.name == "GOSSIP_KEYS" || v.name == "AUTH_TOKEN" || v.name == "ROLES"
+	isSecret := slices.Contains([]string{"CLUSTER_SECRET", "GOSSIP_KEYS", "AUTH_TOKEN", "ROLES"}, v.name)
 	if isSecret && os.Getenv(v.name+"_FILE") != "" {
 		return v.name + "_FILE"
 	}
@@ -219,7 +222,7 @@ func nameVariables(err error, keep func(name string) bool) error {
 	if !ok {
 		return err
 	}
-	byField := map[string]envVariable{"Security.TLS": {name: "TLS_CA, TLS_CERT and TLS_KEY"}}
+	byField := make(map[string]envVariable)
 	for _, v := range envVariables(&Options{Config: &Config{}}, &TLS{}) {
 		byField[v.field] = v
 	}

@@ -109,7 +109,7 @@ func ExampleBearerTokens() {
 	// Output:
 	// <nil>
 	// <nil>
-	// invalid token: it must match Security.AuthToken or a token in Security.Roles
+	// invalid token: use the one that `clusterkit keys show` prints, Security.AuthToken or a token in Security.Roles
 }
 
 func ExampleStreams() {

@@ -31,7 +31,7 @@ type Options struct {
 	NodeName string
 	// RaftAddr is the host:port of the cluster port, which carries Raft and other traffic between
 	// nodes. Other nodes dial exactly this address. Default: 127.0.0.1 with the HTTP port plus 921,
-	// so HTTP port 8080 gives cluster port 9001.
+	// so HTTP port 8080 gives cluster port 9001. With Security.Secret, the host is that of HTTPAddr if it names one.
 	RaftAddr string
 	// GossipAddr is the host:port for gossip, over both UDP and TCP. Default: the host of RaftAddr
 	// with its port plus 1000.
@@ -148,7 +148,7 @@ type Options struct {
 	// Failover tunes failure detection, and selects what the node does without a quorum.
 	Failover Failover
 	// Security configures encryption, authentication and the limits of clients. A node whose RaftAddr
-	// is not a loopback address needs Security.TLS and Security.GossipKeys, or Security.Insecure.
+	// is not a loopback address needs Security.Secret, or one of its alternatives there.
 	Security Security
 
 	// Logger receives the node's log. The node logs nothing after Stop has returned. It logs a
@@ -307,40 +307,48 @@ const (
 )
 
 // Security configures how a node authenticates other nodes and clients, and what clients may do.
-// The zero value works only for nodes on one machine. See docs/security.md.
+// Most clusters need only Secret. The zero value works only for nodes on one machine, which authenticate by proving
+// that they can read each other's DataDir, so they must run as the same OS user. See docs/security.md.
 type Security struct {
-	// TLS secures the cluster port, and optionally the HTTP API. It is required if RaftAddr is not
-	// a loopback address, unless Insecure is set. Without TLS, nodes on one machine authenticate
-	// by proving that they can read each other's DataDir, so they must run as the same OS user.
+	// Secret is the output of "clusterkit keys generate", and the same on all nodes. A password is refused.
+	// The node derives a certificate authority, the gossip key and the operators' token from it, and issues and renews
+	// its own certificate. Nodes then use mutual TLS, and the HTTP API requires HTTPS. The program's own handlers
+	// require it only with TLS.HTTP. Whoever holds the secret can act as an operator, and as any node.
+	//
+	// To replace it, list several, separated by commas or line breaks. The node uses the first and accepts all, so
+	// restart the nodes in turn with "OLD,NEW", then with "NEW,OLD", and then with "NEW".
+	//
+	// It excludes GossipKeys, and all fields of TLS except HTTP. Default: none.
+	Secret string
+	// TLS selects HTTPS for the program's handlers. Without Secret, it also names the files of your own certificates.
 	TLS *TLS
-	// GossipKeys are AES keys of 16, 24 or 32 bytes that encrypt and authenticate gossip. The first
-	// key encrypts, and all keys decrypt. Any holder of a key can affect cluster membership. Keys
-	// are required if GossipAddr is not a loopback address, unless Insecure is set. Default: a key
-	// derived from the cluster ID, which is not secret.
+	// GossipKeys accompany your own certificates. They are AES keys of 16, 24 or 32 bytes that encrypt and authenticate
+	// gossip. The first key encrypts, and all keys decrypt. Any holder of a key can affect cluster membership.
+	// Default: keys from Secret, or else, on loopback or with Insecure, a key from the cluster ID, which is public.
 	GossipKeys [][]byte
 	// AllowedCIDRs lists the networks of the nodes, such as "10.0.0.0/8". A node accepts any
 	// advertised address within them, and never dials a node outside them. It must be the same on
 	// all nodes. By default, an advertised address must equal the source address of its connection,
 	// and must not be link-local, multicast or unspecified.
 	AllowedCIDRs []string
-	// Insecure allows non-loopback addresses without TLS or GossipKeys, and disables authentication
+	// Insecure allows non-loopback addresses without Secret, TLS or GossipKeys, and disables authentication
 	// between nodes. Any host that can reach the node then controls the cluster. If neither AuthToken
 	// nor Authorize is set, the HTTP API also accepts operations from any client.
 	//
-	// With both Insecure and TLS, the node also talks to nodes without certificates. This lets a
+	// With Secret or TLS too, the node accepts nodes and clients with and without them. This lets a
 	// running cluster enable TLS by rolling restarts. Insecure must be the same on all nodes.
 	// The node logs a warning at each start and sets the metric clusterkit_insecure to 1.
 	Insecure bool
 
-	// AuthToken is the secret that HTTP operations must send as "Authorization: Bearer TOKEN".
+	// AuthToken is an operators' token of your own. HTTP operations send it as "Authorization: Bearer TOKEN".
 	// It has 16 to 512 characters and must be the same on all nodes. Generate one with
 	// "head -c 32 /dev/urandom | base64". Default: none.
 	//
-	// The node also accepts the token in the file operator-token in DataDir. The clusterkit
-	// command uses that file when it runs on the node's machine.
+	// The node also accepts the token of Secret, which "clusterkit keys show" prints, and the one in the file
+	// operator-token in DataDir. The clusterkit command uses that file when it runs on the node's machine.
 	AuthToken string
-	// Authorize replaces the AuthToken check. It returns nil to accept a request. An error that wraps
-	// ErrDenied results in status 403 and any other error in 401, with the error's message.
+	// Authorize replaces the check of AuthToken and of Secret's token. It returns nil to accept a request. An error
+	// that wraps ErrDenied results in status 403 and any other error in 401, with the error's message.
 	// The node calls it concurrently for each request that needs authorization. It must not read
 	// the request body. See BearerTokens.
 	Authorize func(*http.Request) error
@@ -349,15 +357,16 @@ type Security struct {
 	// allowed. Requests for other names are rejected, to prevent DNS rebinding. Health probes and
 	// HTTPS requests are exempt. A page at https://NAME belongs to the service, so it counts as one
 	// of TrustedOrigins. The list also applies to Mount and to the HTTP handlers of tables. Your own handlers
-	// under Run or Serve need it only if their server listens on loopback.
+	// under Run or Serve need it only if their server listens on loopback. With Secret, the node's certificates are
+	// valid for these names, for localhost and the machine's name, and for the node's own addresses.
 	HTTPNames []string
 	// TrustedOrigins lists the origins of the application's front ends, such as "https://app.example.com"
 	// or "http://localhost:5173". Their pages may send POST and other requests that change state to the
 	// handlers of Mount and Serve. Those handlers must still set the CORS headers. The HTTP API trusts
 	// no other origin. Default: none.
 	TrustedOrigins []string
-	// AuthReads requires authorization for HTTP reads too. /health, /ready and the dashboard's
-	// static page are exempt. It needs AuthToken, Authorize or Roles. Default: false.
+	// AuthReads requires authorization for HTTP reads too. The dashboard's static page is exempt, and /health and
+	// /ready tell other clients only the status. It needs Secret, AuthToken, Authorize or Roles. Default: false.
 	AuthReads bool
 	// Roles give tokens and client certificates a part of the data, without the rights of an operator.
 	// They must be the same on all nodes. If there is any role, a client certificate that names no role
@@ -376,9 +385,11 @@ type Security struct {
 	ForwardServices []string
 }
 
-// TLS configures mutual TLS 1.3 on the cluster port. Both ends of a connection present a
-// certificate from a trusted CA with the name node.<Domain>. A certificate with names of the form
-// <NodeID>.node.<Domain> is valid only for those nodes. "clusterkit cert" creates the files.
+// TLS configures TLS 1.3. With Security.Secret, set only HTTP.
+//
+// The other fields replace the secret with your own authority, which can give each node a separate identity. Both ends
+// of a connection between nodes present a certificate from a trusted CA with the name node.<Domain>. One with names of
+// the form <NodeID>.node.<Domain> is valid only for those nodes. "clusterkit cert" creates the files.
 //
 // Either all nodes of a cluster use TLS or none does, except during the rolling restarts that
 // enable or disable it; see Security.Insecure.
@@ -386,26 +397,26 @@ type Security struct {
 // The node reloads the files when they change, and new connections use the new contents.
 // If they are unusable, the node logs the error and keeps the previous certificates.
 type TLS struct {
-	// CA is the path of a PEM file with the trusted CA certificates. Required.
+	// CA is the path of a PEM file with the trusted CA certificates. Required without a secret.
 	CA string
 	// Cert is the path of a PEM file with the node's certificate, followed by any
-	// intermediate certificates. Required.
+	// intermediate certificates. Required without a secret.
 	Cert string
-	// Key is the path of a PEM file with the node's private key. Required.
+	// Key is the path of a PEM file with the node's private key. Required without a secret.
 	Key string
 	// Domain is the suffix of the names in certificates. Clusters that share a CA need
 	// different domains. Default: "clusterkit".
 	Domain string
-	// HTTP selects whether the HTTP API also uses TLS. It must be the same on all nodes.
-	// Default: HTTPPlain.
+	// HTTP selects what the HTTP API and the handlers of Run, Serve and Mount require. It must be the same on all
+	// nodes. /health and /ready tell any client the status, so that probes work. Default: HTTPPlain.
 	HTTP HTTPSecurity
 }
 
-// HTTPSecurity selects the transport security of the HTTP API.
+// HTTPSecurity selects the transport security of HTTP.
 type HTTPSecurity string
 
 const (
-	// HTTPPlain serves HTTP without TLS.
+	// HTTPPlain accepts HTTP without TLS. With Security.Secret, the HTTP API still requires HTTPS.
 	HTTPPlain HTTPSecurity = ""
 	// HTTPS serves TLS with the node's certificate. Clients need no certificate.
 	HTTPS HTTPSecurity = "https"
@@ -474,6 +485,7 @@ func internalOptions(o Options) config.Options {
 		RideThrough:     o.Failover.RideThrough,
 		Profile:         config.Profile(o.Failover.Profile),
 		CrashLinksOff:   o.Failover.CrashLinksOff,
+		Secret:          o.Security.Secret,
 		GossipKeys:      o.Security.GossipKeys,
 		AllowedCIDRs:    o.Security.AllowedCIDRs,
 		Insecure:        o.Security.Insecure,

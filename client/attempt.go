@@ -95,7 +95,7 @@ func (a *attempt) send(request *http.Request, body io.ReadCloser) (*http.Respons
 		out.Host = "" // The node would respond to a made-up name with status 421.
 	}
 	out.URL.Host = a.node.Addr
-	if a.client.opts.tls != nil {
+	if a.client.opts.serviceUsesTLS() {
 		out.URL.Scheme = "https"
 	}
 

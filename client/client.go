@@ -19,7 +19,9 @@ import (
 
 	"go.opentelemetry.io/otel/trace"
 
-	"github.com/skshohagmiah/clusterkit/internal/auth/certs"
+	"github.com/skshohagmiah/clusterkit/internal/auth/certrole"
+	"github.com/skshohagmiah/clusterkit/internal/auth/clientauth"
+	"github.com/skshohagmiah/clusterkit/internal/auth/secret"
 	"github.com/skshohagmiah/clusterkit/internal/transport/dial"
 	"github.com/skshohagmiah/clusterkit/internal/transport/rawconn"
 	"github.com/skshohagmiah/clusterkit/internal/util/guard"
@@ -82,6 +84,7 @@ type options struct {
 	service        string
 	tls            *tls.Config
 	loadTLS        func() (*tls.Config, error) // reads the files of WithCertificates
+	secret         *string                     // nil without WithSecret
 	token          string
 	insecureToken  bool // allows sending the token over plain HTTP
 	logger         *slog.Logger
@@ -100,13 +103,24 @@ type Option func(*options)
 // which ClusterKit.Run publishes for its server, or else the node's HTTPAddr, which ClusterKit.Mount serves.
 func WithService(name string) Option { return func(o *options) { o.service = name } }
 
+// WithSecret takes the cluster's Security.Secret, in the same form. The client uses HTTPS, verifies that each server is
+// a node, and has the rights of an operator. It never sends the secret. Give it both secrets throughout a rotation.
+//
+// Whoever holds the secret can also act as a node. For a program that must not, use WithCertificates with the output of
+// "clusterkit keys show ca", and WithAuthToken with the token of a role. If you add WithAuthToken to WithSecret, the
+// client has only the rights of that token.
+//
+// Transport uses TLS too, which the servers of Run and Mount accept. With WithService it follows the request's URL,
+// because the secret does not change the program's other servers.
+func WithSecret(secret string) Option { return func(o *options) { o.secret = &secret } }
+
 // WithTLS uses HTTPS with the given configuration for the nodes' HTTP API, Transport and Client.HTTP.
 // Do not modify the configuration afterwards. Certificates from "clusterkit cert" may not contain
 // the nodes' addresses, so use WithCertificates for those.
 func WithTLS(c *tls.Config) Option { return func(o *options) { o.tls = guardTLS(c) } }
 
-// WithCertificates uses HTTPS with certificates from "clusterkit cert". The server must present a
-// node certificate from the CA in the PEM file ca. The client does not check its host name.
+// WithCertificates uses HTTPS with files from "clusterkit keys show ca" or "clusterkit cert". The server must present a
+// node certificate from a CA in the PEM file ca. The client does not check its host name.
 //
 // cert and key are the PEM files of the client's own certificate, or both empty if the cluster
 // requires none. domain is the cluster's TLS.Domain, or empty for the default. New reads the files
@@ -116,12 +130,12 @@ func WithCertificates(ca, cert, key, domain string) Option {
 		if (cert == "") != (key == "") {
 			return nil, errors.New("only one of cert and key is set: pass both files or neither")
 		}
-		return certs.LoadClientConfig(ca, cert, key, cmp.Or(domain, certs.DefaultDomain))
+		return clientauth.LoadTLS(ca, cert, key, cmp.Or(domain, certrole.DefaultDomain))
 	}
 	return func(o *options) { o.loadTLS = load }
 }
 
-// WithAuthToken sets the cluster's Security.AuthToken. The client sends it only to a node's HTTP API,
+// WithAuthToken sets the operators' token. The client sends it only to a node's HTTP API,
 // only when the node requires it, and only over TLS or to the local machine. It may also be the token of a role.
 // If a node rejects it, calls fail with ErrDenied, and the client tries no other credentials. Default: none.
 func WithAuthToken(token string) Option { return func(o *options) { o.token = token } }
@@ -191,12 +205,8 @@ func New(seeds []string, opts ...Option) (*Client, error) {
 	if err := switches.Check(); err != nil {
 		return nil, fmt.Errorf("client: %w", err)
 	}
-	if o.loadTLS != nil {
-		var err error
-		o.tls, err = o.loadTLS()
-		if err != nil {
-			return nil, fmt.Errorf("client: WithCertificates: %w", err)
-		}
+	if err := o.prepareTLS(); err != nil {
+		return nil, err
 	}
 	c := &Client{
 		opts:      o,
@@ -298,9 +308,33 @@ func (o *options) validate() error {
 		return errors.New("client: WithAuthToken: the token contains a line break: trim it")
 	case o.tls != nil && o.loadTLS != nil:
 		return errors.New("client: WithTLS and WithCertificates exclude each other: use one")
+	case o.secret != nil && (o.tls != nil || o.loadTLS != nil):
+		return errors.New("client: WithSecret excludes WithTLS and WithCertificates: use one")
 	}
 	return nil
 }
+
+// prepareTLS sets o.tls from the files of WithCertificates, or from the secret.
+func (o *options) prepareTLS() (err error) {
+	switch {
+	case o.loadTLS != nil:
+		if o.tls, err = o.loadTLS(); err != nil {
+			return fmt.Errorf("client: WithCertificates: %w", err)
+		}
+	case o.secret != nil:
+		secrets, err := secret.Parse(*o.secret)
+		if err == nil {
+			o.tls, err = clientauth.DeriveTLS(secrets, o.token != "")
+		}
+		if err != nil {
+			return fmt.Errorf("client: WithSecret: %w", err)
+		}
+	}
+	return nil
+}
+
+// serviceUsesTLS reports whether Transport uses TLS, whatever the scheme of a URL is.
+func (o *options) serviceUsesTLS() bool { return o.tls != nil && (o.secret == nil || o.service == "") }
 
 // Close cancels the requests in flight, closes the tables that were dialed through the
 // client, and waits for the client's goroutines to exit. It returns the errors of closing those

@@ -284,7 +284,7 @@ func (c *Client) send(client apiClient, req *http.Request) (*http.Response, erro
 }
 
 var (
-	errPlaintextToken = fmt.Errorf("%w: use WithCertificates or WithTLS, or WithInsecureToken on a trusted network",
+	errPlaintextToken = fmt.Errorf("%w: use WithSecret or WithCertificates, or WithInsecureToken on a trusted network",
 		clientauth.ErrPlaintext)
 	errForeignChallenge = errors.New("a server that is not a node asks for credentials: " +
 		"check the address, and let proxies pass on the header WWW-Authenticate")

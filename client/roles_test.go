@@ -17,7 +17,8 @@ import (
 
 	"github.com/skshohagmiah/clusterkit"
 	"github.com/skshohagmiah/clusterkit/client"
-	"github.com/skshohagmiah/clusterkit/internal/auth/certs"
+	"github.com/skshohagmiah/clusterkit/internal/auth/certrole"
+	"github.com/skshohagmiah/clusterkit/internal/auth/clientauth"
 	"github.com/skshohagmiah/clusterkit/internal/testutil/certstest"
 )
 
@@ -86,7 +87,7 @@ func TestDialStream_AppliesRoles(t *testing.T) {
 func clientTLS(t *testing.T, files certstest.Files, name string) *tls.Config {
 	t.Helper()
 	ca, cert, key := files.Paths(name)
-	config, err := certs.LoadClientConfig(ca, cert, key, certs.DefaultDomain)
+	config, err := clientauth.LoadTLS(ca, cert, key, certrole.DefaultDomain)
 	if err != nil {
 		t.Fatal(err)
 	}

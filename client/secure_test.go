@@ -13,7 +13,8 @@ import (
 
 	"github.com/skshohagmiah/clusterkit"
 	"github.com/skshohagmiah/clusterkit/client"
-	"github.com/skshohagmiah/clusterkit/internal/auth/certs"
+	"github.com/skshohagmiah/clusterkit/internal/auth/authority"
+	"github.com/skshohagmiah/clusterkit/internal/auth/certrole"
 )
 
 // A real node that requires a client certificate and a token rejects a client with only one of them.
@@ -21,14 +22,14 @@ func TestReady_RequiresCertificateAndToken(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()
 	path := func(name string) string { return filepath.Join(dir, name) }
-	ca, err := certs.NewCA("test", time.Now(), 24*time.Hour)
+	ca, err := authority.NewCA("test", time.Now(), 24*time.Hour)
 	if err != nil {
 		t.Fatal(err)
 	}
 	files := map[string][]byte{"ca.pem": ca.Cert}
-	for name, role := range map[string]certs.Role{"node": certs.Node, "ops": certs.Client} {
-		pair, err := ca.Issue(certs.Request{
-			Role: role, Domain: certs.DefaultDomain, ValidFrom: time.Now(), ValidFor: time.Hour,
+	for name, role := range map[string]certrole.Role{"node": certrole.Node, "ops": certrole.Client} {
+		pair, err := ca.Issue(authority.Request{
+			Role: role, Domain: certrole.DefaultDomain, ValidFrom: time.Now(), ValidFor: time.Hour,
 		})
 		if err != nil {
 			t.Fatal(err)

@@ -14,6 +14,8 @@ import (
 	"testing"
 	"time"
 
+	"github.com/skshohagmiah/clusterkit/internal/auth/authority"
+	"github.com/skshohagmiah/clusterkit/internal/auth/certrole"
 	"github.com/skshohagmiah/clusterkit/internal/auth/certs"
 	"github.com/skshohagmiah/clusterkit/internal/topology"
 	"github.com/skshohagmiah/clusterkit/internal/transport/peer"
@@ -30,12 +32,12 @@ func (l portLinks) Dial(ctx context.Context, addr string) (net.Conn, error) {
 // testCA creates nodes whose links use TLS.
 type testCA struct {
 	t       *testing.T
-	keyPair certs.Pair
+	keyPair authority.Pair
 }
 
 func newTestCA(t *testing.T) testCA {
 	t.Helper()
-	ca, err := certs.NewCA("test", time.Now(), time.Hour)
+	ca, err := authority.NewCA("test", time.Now(), time.Hour)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -44,8 +46,8 @@ func newTestCA(t *testing.T) testCA {
 
 func (ca testCA) newPort() *peer.Port {
 	ca.t.Helper()
-	nodeCert, err := ca.keyPair.Issue(certs.Request{
-		Role: certs.Node, Domain: certs.DefaultDomain, ValidFrom: time.Now(), ValidFor: time.Minute,
+	nodeCert, err := ca.keyPair.Issue(authority.Request{
+		Role: certrole.Node, Domain: certrole.DefaultDomain, ValidFrom: time.Now(), ValidFor: time.Minute,
 	})
 	if err != nil {
 		ca.t.Fatal(err)
@@ -53,7 +55,7 @@ func (ca testCA) newPort() *peer.Port {
 	dir := ca.t.TempDir()
 	c := certs.Config{
 		CA: filepath.Join(dir, "ca"), Cert: filepath.Join(dir, "cert"), Key: filepath.Join(dir, "key"),
-		Domain: certs.DefaultDomain, NodeID: "n", Logger: slog.New(slog.DiscardHandler),
+		Domain: certrole.DefaultDomain, NodeID: "n", Logger: slog.New(slog.DiscardHandler),
 	}
 	for name, b := range map[string][]byte{c.CA: ca.keyPair.Cert, c.Cert: nodeCert.Cert, c.Key: nodeCert.Key} {
 		if err := os.WriteFile(name, b, 0o600); err != nil {

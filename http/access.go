@@ -27,9 +27,9 @@ type Access struct {
 	// OwnerToken returns the operator token stored in the node's DataDir, or "" if none exists yet. That token
 	// grants every permission. Default: no operator token.
 	OwnerToken func() string
-	// ProtectReads requires permission for reads too. /health, /ready, /openapi.yaml and the dashboard's static
-	// files are exempt, because they do not reveal the topology. /join-info is exempt because it checks for
-	// a node certificate itself.
+	// ProtectReads requires permission for reads too. /openapi.yaml and the dashboard's static files are exempt,
+	// because they do not reveal the topology. /health and /ready tell other clients only the status. /join-info is
+	// exempt because it checks for a node certificate itself.
 	ProtectReads bool
 	// Certificate returns the identity in the request's client certificate, or false if it has no valid one.
 	// Default: no request has one.
@@ -69,7 +69,8 @@ func BearerTokens(tokens ...string) func(*http.Request) error {
 
 var (
 	errNoToken    = errors.New("this request needs the cluster's token: send Authorization: Bearer TOKEN")
-	errWrongToken = errors.New("invalid token: it must match Security.AuthToken or a token in Security.Roles")
+	errWrongToken = errors.New("invalid token: use the one that `clusterkit keys show` prints, Security.AuthToken " +
+		"or a token in Security.Roles")
 )
 
 // bearerToken returns the token in the Authorization header, and whether there is one.
@@ -324,5 +325,5 @@ func (a Access) metricLabel(p Permission) string {
 
 var errNotOperator = codeForbidden.errorf("operator permission required: run clusterkit on the node's machine "+
 	"as the node's OS user, or send Authorization: Bearer with the contents of %s in its DataDir; "+
-	"set Security.AuthToken on every node to allow remote operators, or Security.Insecure to allow all clients",
+	"set Security.Secret or AuthToken on every node to allow remote operators, or Security.Insecure to allow all clients",
 	localauth.TokenFile)

@@ -741,6 +741,7 @@ paths:
   /health:
     get:
       summary: "Liveness: 200 as long as the process can serve requests"
+      description: Like /ready, it responds to any client, also in plain HTTP. One that may not read the rest of the API gets only the status.
       responses:
         "200": {description: The process is alive, content: {application/json: {}}}
   /status:
@@ -1239,7 +1240,8 @@ components:
                 reason: {enum: [heal, balance, load, singleton, work, drain, stop, disk, manual, pin, split]}
     Ready:
       type: object
-      required: [ready, node_id, checks]
+      description: A client that may not read the rest of the API gets only the field ready.
+      required: [ready]
       properties:
         ready: {type: boolean}
         node_id: {type: string}

@@ -188,12 +188,6 @@ func suffrage(c fsm.RaftStatus, uuid string) string {
 	return ""
 }
 
-// serveHealth serves GET /health, the liveness probe. Its status never depends on the cluster.
-// Otherwise a loss of quorum would make the orchestrator restart the very nodes that could restore it.
-func (h *Handler) serveHealth(w http.ResponseWriter, _ *http.Request) error {
-	return WriteOK(w, map[string]any{"status": "ok", "node_id": h.node.ID(), "uptime_seconds": h.uptimeSeconds()})
-}
-
 // uptimeSeconds returns the uptime in seconds, truncated to milliseconds.
 func (h *Handler) uptimeSeconds() float64 { return h.uptime().Truncate(time.Millisecond).Seconds() }
 
@@ -246,18 +240,6 @@ func partitionsText(count int) string {
 		return "1 partition"
 	}
 	return fmt.Sprintf("%d partitions", count)
-}
-
-// serveReady serves GET /ready, the readiness probe. It responds with status 503 unless every check of
-// Node.Ready passes.
-func (h *Handler) serveReady(w http.ResponseWriter, _ *http.Request) error {
-	ok, checks := h.readiness()
-	status := http.StatusOK
-	if !ok {
-		status = http.StatusServiceUnavailable
-	}
-	writeJSON(w, status, map[string]any{"ready": ok, "node_id": h.node.ID(), "checks": checks})
-	return nil
 }
 
 // readiness reports whether the node is ready, and returns the checks. A node without checks is not

@@ -45,7 +45,7 @@ const (
 // if the API is served under a path prefix.
 type address struct {
 	base          *url.URL
-	schemeOmitted bool // the user wrote HOST:PORT, so --ca selects HTTPS
+	schemeOmitted bool // the user wrote HOST:PORT, so --ca or a secret selects HTTPS
 }
 
 // UnmarshalText implements encoding.TextUnmarshaler.
@@ -98,22 +98,35 @@ type apiClient struct {
 
 // tlsFlags configure HTTPS connections to the API.
 type tlsFlags struct {
-	CA     string `name:"ca" env:"CLUSTERKIT_CA" placeholder:"FILE" help:"Use HTTPS, and verify nodes with this CA certificate (TLS.CA)."`
+	secretFlag
+	CA     string `name:"ca" env:"CLUSTERKIT_CA" placeholder:"FILE" help:"Use HTTPS, and verify nodes with this CA certificate instead of the secret."`
 	Cert   string `env:"CLUSTERKIT_CERT" placeholder:"FILE" help:"Client certificate, if the API requires one."`
 	Key    string `name:"key" env:"CLUSTERKIT_KEY" placeholder:"FILE" help:"Private key of --cert."`
 	Domain string `default:"clusterkit" help:"DNS suffix of the role names in certificates (TLS.Domain)."`
 }
 
-// tlsConfig returns a configuration that verifies the node role in the server's certificate
-// instead of its host name. It returns nil if --ca is not set.
-func (f tlsFlags) tlsConfig() (*tls.Config, error) {
-	if (f.Cert == "") != (f.Key == "") || (f.Cert != "" && f.CA == "") {
+// usesTLS reports whether the user has given a way to verify nodes.
+func (f tlsFlags) usesTLS() bool { return f.CA != "" || f.hasSecret() }
+
+// tlsConfig returns a configuration that verifies the node role in the server's certificate instead of its host name.
+// It returns nil unless usesTLS. A user who has given a token or a certificate has chosen its role, so the secret makes
+// only other users operators. A flag precedes the environment.
+func (a apiClient) tlsConfig() (*tls.Config, error) {
+	if (a.Cert == "") != (a.Key == "") || (a.Cert != "" && a.CA == "") {
 		return nil, errors.New("incomplete TLS flags: --cert and --key must be used together, and require --ca")
 	}
-	if f.CA == "" {
-		return nil, nil
+	onlyCAIsFlag := a.CA != os.Getenv("CLUSTERKIT_CA") && a.SecretFile == os.Getenv("CLUSTER_SECRET_FILE")
+	switch {
+	case a.CA != "" && (a.Cert != "" || !a.hasSecret() || onlyCAIsFlag):
+		return clientauth.LoadTLS(a.CA, a.Cert, a.Key, a.Domain)
+	case a.hasSecret():
+		secrets, err := a.loadSecrets()
+		if err != nil {
+			return nil, err
+		}
+		return clientauth.DeriveTLS(secrets, a.Token != "" || a.TokenFile != "")
 	}
-	return certs.LoadClientConfig(f.CA, f.Cert, f.Key, f.Domain)
+	return nil, nil
 }
 
 // newHTTPClient returns a client with timeouts for every phase except reading the body, which
@@ -196,7 +209,7 @@ func (a apiClient) send(
 	if err != nil {
 		return nil, err
 	}
-	if a.Addr.schemeOmitted && a.CA != "" {
+	if a.Addr.schemeOmitted && a.usesTLS() {
 		u.Scheme = "https"
 	}
 	req, err := http.NewRequestWithContext(ctx, method, u.String(), body)
@@ -221,8 +234,12 @@ func (a apiClient) send(
 	}
 	resp, err := a.doAuthenticated(client, req, token)
 	if errors.Is(err, clientauth.ErrPlaintext) {
-		return nil, fmt.Errorf("%s: %w: use HTTPS (--ca), run the command on the node's host without a token, "+
+		return nil, fmt.Errorf("%s: %w: use HTTPS, run the command on the node's host without a token, "+
 			"or pass --token-in-clear on a trusted network", u.Host, err)
+	}
+	if certs.IsDistrust(err) && a.hasSecret() && a.Cert == "" {
+		return nil, fmt.Errorf("%s does not use this secret: give the command the one that the nodes have (%w)",
+			u.Host, errors.Unwrap(err))
 	}
 	if err != nil {
 		var urlErr *url.Error
@@ -239,13 +256,13 @@ func (a apiClient) send(
 		Error *apiError `json:"error"`
 	}
 	text, err := io.ReadAll(io.LimitReader(resp.Body, maxErrorBytes))
+	if u.Scheme == "http" && resp.StatusCode == http.StatusBadRequest && bytes.Contains(text, []byte("HTTPS")) {
+		return nil, fmt.Errorf("%s uses HTTPS: set --secret-file or CLUSTER_SECRET_FILE, or --ca or CLUSTERKIT_CA, "+
+			"and give the address without http://", u.Host)
+	}
 	if err == nil && json.Unmarshal(text, &failure) == nil && failure.Error != nil && failure.Error.Code != "" {
 		failure.Error.header = resp.Header
 		return nil, fmt.Errorf("%s returned an error: %w", u.Host, failure.Error)
-	}
-	if u.Scheme == "http" && resp.StatusCode == http.StatusBadRequest && bytes.Contains(text, []byte("HTTPS")) {
-		return nil, fmt.Errorf("%s uses HTTPS: set --ca or CLUSTERKIT_CA to the CA's file, "+
-			"and give the address without http://", u.Host)
 	}
 	return nil, a.notAPIError(u, resp.Status)
 }
@@ -314,12 +331,7 @@ func (a apiClient) loadToken() (string, error) {
 	token := a.Token
 	onlyFileIsFlag := a.TokenFile != os.Getenv("CLUSTERKIT_TOKEN_FILE") && token == os.Getenv("CLUSTERKIT_TOKEN")
 	if a.TokenFile != "" && (token == "" || onlyFileIsFlag) {
-		f, err := os.Open(a.TokenFile)
-		if err != nil {
-			return "", fmt.Errorf("read the token file: %w", err)
-		}
-		defer func() { _ = f.Close() }()
-		b, err := io.ReadAll(io.LimitReader(f, maxTokenFileBytes))
+		b, err := readPrefix(a.TokenFile, maxTokenFileBytes)
 		if err != nil {
 			return "", fmt.Errorf("read the token file: %w", err)
 		}

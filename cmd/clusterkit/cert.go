@@ -1,8 +1,6 @@
 package main
 
 import (
-	"crypto/rand"
-	"encoding/base64"
 	"errors"
 	"fmt"
 	"io/fs"
@@ -11,7 +9,8 @@ import (
 	"strings"
 	"time"
 
-	"github.com/skshohagmiah/clusterkit/internal/auth/certs"
+	"github.com/skshohagmiah/clusterkit/internal/auth/authority"
+	"github.com/skshohagmiah/clusterkit/internal/auth/certrole"
 	"github.com/skshohagmiah/clusterkit/internal/topology"
 	"github.com/skshohagmiah/clusterkit/internal/util/fsutil"
 )
@@ -25,7 +24,11 @@ type certCmd struct {
 
 // Help implements kong.HelpProvider.
 func (*certCmd) Help() string {
-	return `Run these commands on a machine that only you can access:
+	return `A cluster with a secret needs these commands only for client certificates:
+
+    clusterkit cert client billing-1 --role billing --secret-file secret
+
+To use your own authority instead of a secret, run these on a machine that only you can access:
 
     clusterkit cert ca
     clusterkit cert node node-1 --host 10.0.0.1
@@ -51,7 +54,7 @@ const (
 )
 
 // writePair writes a certificate and its key with owner-only permissions. It never overwrites a file.
-func (d certDir) writePair(name string, pair certs.Pair) (certFile, keyFile string, err error) {
+func (d certDir) writePair(name string, pair authority.Pair) (certFile, keyFile string, err error) {
 	if err := os.MkdirAll(d.Dir, 0o700); err != nil {
 		return "", "", err
 	}
@@ -91,15 +94,16 @@ func createFile(name string, b []byte) error {
 }
 
 // loadCA reads the CA certificate and its key.
-func (d certDir) loadCA() (certs.Pair, error) {
-	var pair certs.Pair
+func (d certDir) loadCA() (authority.Pair, error) {
+	var pair authority.Pair
 	var err error
 	pair.Cert, err = os.ReadFile(filepath.Join(d.Dir, caCertFile))
 	if err == nil {
 		pair.Key, err = os.ReadFile(filepath.Join(d.Dir, caKeyFile))
 	}
 	if errors.Is(err, fs.ErrNotExist) {
-		return pair, fmt.Errorf("%w: create a CA with `clusterkit cert ca`, or set --dir to its directory", err)
+		return pair, fmt.Errorf("%w: create a CA with `clusterkit cert ca`, or set --dir to its directory; "+
+			"for a client of a cluster with a secret, set --secret-file", err)
 	}
 	return pair, err
 }
@@ -125,7 +129,7 @@ func (c *certCACmd) Run(e *env) error {
 	if err != nil {
 		return err
 	}
-	pair, err := certs.NewCA(c.Name, e.now(), validity)
+	pair, err := authority.NewCA(c.Name, e.now(), validity)
 	if err != nil {
 		return err
 	}
@@ -146,16 +150,16 @@ type issueFlags struct {
 	Days   int      `default:"365" help:"Validity period in days."`
 }
 
-// issue signs one certificate with the CA, writes it, and prints the paths of its files.
-func (f issueFlags) issue(e *env, name string, request certs.Request) error {
+// issue signs one certificate with the CA from loadCA, writes it, and prints the paths of its files.
+func (f issueFlags) issue(e *env, loadCA func() (authority.Pair, error), name string, request authority.Request) error {
 	validity, err := validityPeriod(f.Days)
 	if err != nil {
 		return err
 	}
-	if err := certs.ValidateDomain(f.Domain); err != nil {
+	if err := certrole.ValidateDomain(f.Domain); err != nil {
 		return fmt.Errorf("--domain %w", err)
 	}
-	ca, err := f.loadCA()
+	ca, err := loadCA()
 	if err != nil {
 		return err
 	}
@@ -197,12 +201,13 @@ func (c *certNodeCmd) Run(e *env) error {
 		}
 		name = c.NodeID[0]
 	}
-	return c.issue(e, name, certs.Request{Role: certs.Node, NodeIDs: c.NodeID})
+	return c.issue(e, c.loadCA, name, authority.Request{Role: certrole.Node, NodeIDs: c.NodeID})
 }
 
 // certClientCmd issues a client certificate.
 type certClientCmd struct {
 	issueFlags
+	secretFlag
 	Name string `arg:"" help:"Display name of the client, also used for its file names."`
 	Role string `placeholder:"ROLE" help:"Role in Security.Roles that the certificate has. Without it, the certificate has the role \"client\", which may read and write all data if the nodes define no roles."`
 }
@@ -213,23 +218,20 @@ func (c *certClientCmd) Run(e *env) error {
 		return fmt.Errorf("invalid client name %q: it is used as a file name, so use no slash and no leading dot",
 			c.Name)
 	}
-	return c.issue(e, c.Name, certs.Request{Role: certs.Client, ClientRole: c.Role})
+	return c.issue(e, c.loadIssuer, c.Name, authority.Request{Role: certrole.Client, ClientRole: c.Role})
 }
 
-// gossipKeyBytes is the size of an AES-256 key.
-const gossipKeyBytes = 32
-
-// keysCmd groups the commands for gossip encryption keys.
-type keysCmd struct {
-	Generate keysGenerateCmd `cmd:"" help:"Print a new random key for Security.GossipKeys."`
-}
-
-type keysGenerateCmd struct{}
-
-// Run prints a random 256-bit key in base64.
-func (c *keysGenerateCmd) Run(e *env) error {
-	key := make([]byte, gossipKeyBytes)
-	_, _ = rand.Read(key) // never fails
-	safePrintf(e.stdout, "%s\n", base64.StdEncoding.EncodeToString(key))
-	return nil
+// loadIssuer returns the authority of the first secret, or without a secret the CA in the directory.
+func (c *certClientCmd) loadIssuer() (authority.Pair, error) {
+	if !c.hasSecret() {
+		return c.loadCA()
+	}
+	if c.Domain != certrole.DefaultDomain {
+		return authority.Pair{}, errors.New("a cluster with a secret has no domain of its own: remove --domain")
+	}
+	secrets, err := c.loadSecrets()
+	if err != nil {
+		return authority.Pair{}, err
+	}
+	return authority.FromSecret(secrets[0])
 }

@@ -99,9 +99,9 @@ type cli struct {
 	} `embed:"" group:"Recover from a failure"`
 
 	Security struct {
-		Cert certCmd `cmd:"" help:"Create a CA, and certificates for nodes and clients."`
-		Keys keysCmd `cmd:"" help:"Generate gossip encryption keys."`
-	} `embed:"" group:"Create certificates and keys"`
+		Keys keysCmd `cmd:"" help:"Create a cluster's secret, or show its certificate and token."`
+		Cert certCmd `cmd:"" help:"Issue client certificates, or create your own CA."`
+	} `embed:"" group:"Create secrets and certificates"`
 
 	VersionFlag kong.VersionFlag `name:"version" hidden:"" help:"Print the release of this program."`
 }

@@ -39,6 +39,8 @@ type Mount struct {
 	handler  atomic.Pointer[http.Handler] // nil until the application mounts one
 	Server   *http.Server                 // set during Start, before the node joins
 	Own      Servers                      // the servers of Serve
+	// APIRequires and HandlerRequires are what the API and the mounted handler require of a connection to HTTPAddr.
+	APIRequires, HandlerRequires ckhttp.Requirement
 	// IsWithdrawing reports whether the node is stopping, or is about to leave.
 	IsWithdrawing func() bool
 	// Refuses is true while a node that leaves is being removed. That can be canceled, so the listener stays open.
@@ -108,16 +110,24 @@ func (m *Mount) SetHandler(handler http.Handler) error {
 
 // ServeHTTP passes a request at HTTPAddr to the API or to the mounted handler.
 func (m *Mount) ServeHTTP(w http.ResponseWriter, r *http.Request) {
+	r = withTLSState(r)
 	if mounted := m.handler.Load(); mounted != nil && !m.API.Serves(r) {
-		m.API.ServeApplication(w, r, *mounted)
+		if m.API.Enforce(w, r, m.HandlerRequires) {
+			m.API.ServeApplication(w, r, *mounted)
+		}
 		return
 	}
 	m.endKeepAlive(w.Header(), r)
-	m.API.ServeHTTP(w, withTLSState(r))
+	if m.API.Enforce(w, r, m.APIRequires) {
+		m.API.ServeHTTP(w, r)
+	}
 }
 
 // withTLSState sets Request.TLS. The HTTP server leaves that field nil because the listener wraps its TLS connections.
 func withTLSState(r *http.Request) *http.Request {
+	if r.TLS != nil {
+		return r
+	}
 	if state := certs.ConnectionState(r); state != nil {
 		r = r.WithContext(r.Context()) // Copy r, because a handler must not modify the server's request.
 		r.TLS = state

@@ -78,8 +78,8 @@ func (c *Config) CheckMutuallyReachable(httpAddr string, seeds []string) error {
 		IsOwnAddress(remote.Addr().Unmap()) {
 		return nil
 	}
-	const advice = "set RaftAddr to an address of that machine which others can reach, with TLS and GossipKeys, or " +
-		"Insecure on a network that you trust"
+	const advice = "set RaftAddr to an address of that machine which others can reach, and give all nodes " +
+		"the same Security.Secret"
 	if !IsExposed(c.RaftAddr) {
 		return fmt.Errorf("RaftAddr %s is a loopback address, and the cluster at %s is on another machine: %s",
 			c.RaftAddr, httpAddr, advice)

@@ -25,7 +25,7 @@ func TestBindAddresses_DefaultsAndErrors(t *testing.T) {
 		"no port":     {options: Options{HTTPBindAddr: "10.0.0.1"}, wantErr: `Bind.HTTPAddr "10.0.0.1": use host:port`},
 		"random port": {options: Options{HTTPBindAddr: ":0"}, wantErr: "random port"},
 		"exposed cluster port": {
-			options: Options{RaftBindAddr: ":9001"}, wantErr: "TLS is required: Bind.RaftAddr :9001",
+			options: Options{RaftBindAddr: ":9001"}, wantErr: "Secret is required: Bind.RaftAddr :9001",
 		},
 		"exposed gossip port": {
 			options: Options{GossipBindAddr: "0.0.0.0:10001"}, wantErr: "GossipKeys are required: Bind.GossipAddr",

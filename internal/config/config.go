@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"github.com/skshohagmiah/clusterkit/internal/auth/httpauth"
+	"github.com/skshohagmiah/clusterkit/internal/auth/secret"
 	"github.com/skshohagmiah/clusterkit/internal/topology"
 	"github.com/skshohagmiah/clusterkit/internal/transport/keyed"
 	"github.com/skshohagmiah/clusterkit/raftstore/lease"
@@ -58,6 +59,8 @@ type Config struct {
 	JoinAddrs []string
 	// Allowed are the parsed AllowedCIDRs.
 	Allowed Allowed
+	// Secrets are the parsed Secret. If there are any, TLS is set and names no files, and GossipKeys come from them.
+	Secrets []secret.Secret
 }
 
 // Member is one entry of InitialMembers: a node ID and the host:port of its HTTP API.
@@ -82,7 +85,6 @@ func New(o Options) (*Config, error) {
 	c.setIdentity(reject)
 	c.setCluster(reject)
 	c.setBootstrap(reject)
-	c.validateAuth(reject)
 	c.MinCopyTime = cmp.Or(o.MinCopyTime, defaultMinCopyTime)
 	c.SlowStoreThreshold = cmp.Or(o.SlowStoreThreshold, defaultSlowStoreThreshold)
 	if o.SlowStoreThreshold < 0 {
@@ -123,6 +125,7 @@ func New(o Options) (*Config, error) {
 		reject("Config.%w", err)
 	}
 	c.setSecurity(reject)
+	c.validateAuth(reject)
 	c.setAllowed(reject)
 	return c, errors.Join(errs...)
 }
@@ -138,7 +141,7 @@ func (c *Config) setAddresses(reject rejectFunc) {
 	case c.RaftAddr == "" && port > maxPort:
 		reject("RaftAddr is required with HTTPAddr %q: the default port %d does not exist", c.HTTPAddr, port)
 	case c.RaftAddr == "":
-		c.RaftAddr = net.JoinHostPort("127.0.0.1", strconv.Itoa(port))
+		c.RaftAddr = net.JoinHostPort(c.defaultRaftHost(), strconv.Itoa(port))
 	}
 	raftPort, err := parsePort(c.RaftAddr)
 	host, _, _ := net.SplitHostPort(c.RaftAddr)
@@ -165,6 +168,15 @@ func (c *Config) setAddresses(reject rejectFunc) {
 			reject("JoinAddr %q: %w", addr, err)
 		}
 	}
+}
+
+// defaultRaftHost returns the host of HTTPAddr if it names one and a secret protects the port, and otherwise loopback.
+func (c *Config) defaultRaftHost() string {
+	host, _, _ := net.SplitHostPort(c.HTTPAddr)
+	if c.Secret == "" || host == "" || net.ParseIP(host).IsUnspecified() {
+		return "127.0.0.1"
+	}
+	return host
 }
 
 // derivePort returns the default port at an offset from another port. Port 0 lets the operating

@@ -25,7 +25,7 @@ func (c *Config) Describe() map[string]any {
 
 		// These are only summarized. The address of a service may have a password, and a grant has a part of a key.
 		"Services": slices.Sorted(maps.Keys(c.Services)), "Roles": len(c.Roles), "GossipKeys": len(c.GossipKeys),
-		"AuthToken": c.AuthToken != "", "Authorize": c.Authorize != nil, "TLS": nil,
+		"Secret": len(c.Secrets), "AuthToken": c.AuthToken != "", "Authorize": c.Authorize != nil, "TLS": nil,
 	}
 	if c.TLS != nil {
 		options["TLS"] = map[string]any{"Domain": c.TLS.Domain, "HTTP": c.TLS.HTTP}

@@ -50,6 +50,7 @@ type Options struct {
 	RideThrough     time.Duration
 	Profile         Profile
 	CrashLinksOff   bool
+	Secret          string
 	TLS             *TLS
 	GossipKeys      [][]byte
 	AllowedCIDRs    []string
@@ -110,11 +111,11 @@ type Network interface {
 
 // TLS mirrors clusterkit.TLS, which documents the fields in detail.
 type TLS struct {
-	// CA, Cert and Key are the paths of PEM files. All three are required.
+	// CA, Cert and Key are the paths of PEM files. They are required unless there is a secret.
 	CA, Cert, Key string
 	// Domain is the suffix of the names in certificates. Default: "clusterkit".
 	Domain string
-	// HTTP selects whether the HTTP API also uses TLS. Default: HTTPPlain.
+	// HTTP is what the program's handlers require of a connection; see also Config.APISecurity. Default: HTTPPlain.
 	HTTP HTTPSecurity
 }
 

@@ -5,10 +5,13 @@ import (
 	"cmp"
 	"fmt"
 	"net"
+	"os"
+	"slices"
 	"strings"
 
-	"github.com/skshohagmiah/clusterkit/internal/auth/certs"
+	"github.com/skshohagmiah/clusterkit/internal/auth/certrole"
 	"github.com/skshohagmiah/clusterkit/internal/auth/httpauth"
+	"github.com/skshohagmiah/clusterkit/internal/auth/secret"
 )
 
 const (
@@ -26,8 +29,9 @@ func (c *Config) validateAuth(reject rejectFunc) {
 		validateToken("Security.AuthToken", c.AuthToken, reject)
 	}
 	c.validateRoles(reject)
-	if c.AuthReads && c.AuthToken == "" && c.Authorize == nil && len(c.Roles) == 0 {
-		reject("Security.AuthReads needs AuthToken, Authorize or Roles: without one, remote clients could not read")
+	if c.AuthReads && len(c.OperatorTokens()) == 0 && c.Authorize == nil && len(c.Roles) == 0 {
+		reject("Security.AuthReads needs Secret, AuthToken, Authorize or Roles: " +
+			"without one, remote clients could not read")
 	}
 	for i, name := range c.HTTPNames {
 		if strings.ContainsAny(name, "*/ ") {
@@ -40,6 +44,21 @@ func (c *Config) validateAuth(reject rejectFunc) {
 			reject("Security.TrustedOrigins[%d] %q: %v", i, origin, err)
 		}
 	}
+}
+
+// OperatorTokens returns AuthToken, if it is set, and the token of each secret. With Insecure, a secret alone
+// requires no token, so that the clients of a running cluster keep working while it is being secured.
+func (c *Config) OperatorTokens() []string {
+	var tokens []string
+	if c.AuthToken != "" {
+		tokens = append(tokens, c.AuthToken)
+	} else if c.Insecure {
+		return nil
+	}
+	for _, s := range c.Secrets {
+		tokens = append(tokens, s.Token())
+	}
+	return tokens
 }
 
 // validateToken validates the token in a field. The errors do not contain the token, because they may be logged.
@@ -85,9 +104,13 @@ func (c *Config) validateRoles(reject rejectFunc) {
 	}
 }
 
-// setSecurity copies and validates TLS and GossipKeys. Unless Insecure is set, it requires TLS if
+// setSecurity copies and validates Secret, TLS and GossipKeys. Without a secret and Insecure, it requires TLS if
 // other machines can reach the cluster port, and GossipKeys if they can reach the gossip port.
 func (c *Config) setSecurity(reject rejectFunc) {
+	if c.Secret != "" {
+		c.setSecret(reject)
+		return
+	}
 	if c.TLS != nil {
 		c.setTLS(*c.TLS, reject)
 	}
@@ -103,11 +126,10 @@ func (c *Config) setSecurity(reject rejectFunc) {
 		return
 	}
 	if exposed := exposedOption("Raft", c.RaftAddr, c.RaftBindAddr); c.TLS == nil && exposed != "" {
-		reject("Security.TLS is required: %s is not a loopback address, so other hosts could write to the Raft "+
-			"log: create certificates with `clusterkit cert` and set Security.TLS, or set Security.Insecure on a trusted network",
-			exposed)
-	}
-	if exposed := exposedOption("Gossip", c.GossipAddr, c.GossipBindAddr); len(c.GossipKeys) == 0 && exposed != "" {
+		reject("Security.Secret is required: %s is not a loopback address, so other hosts could write to the Raft "+
+			"log: create a secret with `clusterkit keys generate`, and give it to every node; "+
+			"or set Security.TLS for your own certificates, or Security.Insecure on a trusted network", exposed)
+	} else if exposed := exposedOption("Gossip", c.GossipAddr, c.GossipBindAddr); len(c.GossipKeys) == 0 && exposed != "" {
 		reject("Security.GossipKeys are required: %s is not a loopback address, so other hosts could declare "+
 			"nodes dead: create a key with `clusterkit keys generate` and set Security.GossipKeys, "+
 			"or set Security.Insecure on a trusted network",
@@ -115,16 +137,34 @@ func (c *Config) setSecurity(reject rejectFunc) {
 	}
 }
 
+// setSecret parses Secret, and fills in TLS and GossipKeys.
+func (c *Config) setSecret(reject rejectFunc) {
+	var err error
+	if c.Secrets, err = secret.Parse(c.Secret); err != nil {
+		reject("Security.Secret: %w", err)
+	}
+	t := *cmp.Or(c.TLS, &TLS{})
+	if t != (TLS{HTTP: t.HTTP}) || len(c.GossipKeys) > 0 {
+		reject("Security.Secret replaces TLS.CA, TLS.Cert, TLS.Key, TLS.Domain and GossipKeys: " +
+			"remove either those or the secret")
+	}
+	c.setTLS(t, reject)
+	c.GossipKeys = nil
+	for _, s := range c.Secrets {
+		c.GossipKeys = append(c.GossipKeys, s.GossipKey())
+	}
+}
+
 // setTLS stores a validated copy of t, with its defaults filled in.
 func (c *Config) setTLS(t TLS, reject rejectFunc) {
 	for _, f := range []struct{ name, file string }{{"CA", t.CA}, {"Cert", t.Cert}, {"Key", t.Key}} {
-		if f.file == "" {
-			reject("Security.TLS.%s is required: use the path of a PEM file, such as one from `clusterkit cert`", f.name)
+		if f.file == "" && c.Secret == "" {
+			reject("Security.TLS.%s is required without Security.Secret: use the path of a PEM file", f.name)
 		}
 	}
-	t.Domain = cmp.Or(t.Domain, certs.DefaultDomain)
+	t.Domain = cmp.Or(t.Domain, certrole.DefaultDomain)
 	c.TLS = &t
-	if err := certs.ValidateDomain(t.Domain); err != nil {
+	if err := certrole.ValidateDomain(t.Domain); err != nil {
 		reject("Security.TLS.Domain: %w", err)
 	}
 	switch t.HTTP {
@@ -132,6 +172,39 @@ func (c *Config) setTLS(t TLS, reject rejectFunc) {
 	default:
 		reject("Security.TLS.HTTP %q: use https or mutual, or leave it empty", t.HTTP)
 	}
+}
+
+// HandlerSecurity returns what the program's handlers require of a connection.
+func (c *Config) HandlerSecurity() HTTPSecurity { return cmp.Or(c.TLS, &TLS{}).HTTP }
+
+// APISecurity returns what the node's API requires of a connection. A secret without Insecure implies HTTPS.
+func (c *Config) APISecurity() HTTPSecurity {
+	if c.Secret != "" && !c.Insecure {
+		return cmp.Or(c.HandlerSecurity(), HTTPS)
+	}
+	return c.HandlerSecurity()
+}
+
+// CertificateHosts returns the names and IP addresses of this node that a certificate from a secret is valid for.
+func (c *Config) CertificateHosts() []string {
+	machine, _ := os.Hostname() // An error leaves it empty.
+	addrs := append([]string{"localhost", "127.0.0.1", "::1", machine, c.HTTPAddr, c.RaftAddr}, c.HTTPNames...)
+	for _, m := range c.BootstrapMembers {
+		if m.ID == c.NodeID {
+			addrs = append(addrs, m.Addr)
+		}
+	}
+	var hosts []string
+	for _, addr := range addrs {
+		host, _, err := net.SplitHostPort(addr)
+		if err != nil {
+			host = addr
+		}
+		if host != "" && !net.ParseIP(host).IsUnspecified() && !slices.Contains(hosts, host) {
+			hosts = append(hosts, host)
+		}
+	}
+	return hosts
 }
 
 // IsExposed reports whether other machines may be able to reach a host:port. Every host name except

@@ -18,7 +18,8 @@ import (
 	"github.com/hashicorp/go-hclog"
 	"github.com/hashicorp/raft"
 
-	"github.com/skshohagmiah/clusterkit/internal/auth/certs"
+	"github.com/skshohagmiah/clusterkit/internal/auth/authority"
+	"github.com/skshohagmiah/clusterkit/internal/auth/certrole"
 	"github.com/skshohagmiah/clusterkit/internal/config"
 	"github.com/skshohagmiah/clusterkit/internal/topology"
 	"github.com/skshohagmiah/clusterkit/internal/transport/netutil"
@@ -41,7 +42,7 @@ func (a attackerTLS) Watch(conn *tls.Conn, _ net.Conn) net.Conn { return conn }
 // NodeIDs is never called, because no node dials an attacker.
 func (a attackerTLS) NodeIDs(*x509.Certificate) []string { return nil }
 
-func withCertificate(t *testing.T, p certs.Pair) *attackerTLS {
+func withCertificate(t *testing.T, p authority.Pair) *attackerTLS {
 	t.Helper()
 	certificate, err := tls.X509KeyPair(p.Cert, p.Key)
 	if err != nil {
@@ -135,8 +136,8 @@ func TestRaft_RequiresNodeCertificate(t *testing.T) {
 	foreign := newPKI(t)
 	for name, credentials := range map[string]*attackerTLS{
 		"without TLS": nil, "without a certificate": {},
-		"with a certificate of another CA": withCertificate(t, foreign.issue(certs.Node, "node-1")),
-		"with a client's certificate":      withCertificate(t, authority.issue(certs.Client)),
+		"with a certificate of another CA": withCertificate(t, foreign.issue(certrole.Node, "node-1")),
+		"with a client's certificate":      withCertificate(t, authority.issue(certrole.Client)),
 	} {
 		for _, node := range nodes {
 			if newAttacker(node, credentials).raftResponds() {
@@ -144,7 +145,7 @@ func TestRaft_RequiresNodeCertificate(t *testing.T) {
 			}
 		}
 	}
-	if !newAttacker(nodes[1], withCertificate(t, authority.issue(certs.Node))).raftResponds() {
+	if !newAttacker(nodes[1], withCertificate(t, authority.issue(certrole.Node))).raftResponds() {
 		t.Error("control failed: a valid node certificate was rejected")
 	}
 }
@@ -211,7 +212,7 @@ func testPeerCannotImpersonateAnotherNode(t *testing.T, c *cluster) {
 	leader := awaitLeader(t, nodes)
 	others := slices.DeleteFunc(slices.Clone(nodes), func(node *Node) bool { return node == leader })
 	victim, impostor := others[0].Record(), others[1].Record()
-	a := newAttacker(leader, withCertificate(t, p.issue(certs.Node, impostor.ID)))
+	a := newAttacker(leader, withCertificate(t, p.issue(certrole.Node, impostor.ID)))
 	ctx, cancel := context.WithTimeout(t.Context(), waitTimeout)
 	defer cancel()
 	linkAccepted := func(claimed topology.Node) bool {
@@ -342,16 +343,16 @@ func testRegisterRejectsForgedNodes(t *testing.T, c *cluster) {
 		n           topology.Node
 		want        string
 	}{
-		{"unknown to gossip", withCertificate(t, ca.issue(certs.Node)), forgedNode("node-4"), "gossip does not see"},
-		{"second unknown node", withCertificate(t, ca.issue(certs.Node)), forgedNode("node-5"), "gossip does not see"},
-		{"third unknown node", withCertificate(t, ca.issue(certs.Node)), forgedNode("node-6"), "gossip does not see"},
-		{"NodeID in use", withCertificate(t, ca.issue(certs.Node)), duplicate, "NodeID node-1 is in use"},
+		{"unknown to gossip", withCertificate(t, ca.issue(certrole.Node)), forgedNode("node-4"), "gossip does not see"},
+		{"second unknown node", withCertificate(t, ca.issue(certrole.Node)), forgedNode("node-5"), "gossip does not see"},
+		{"third unknown node", withCertificate(t, ca.issue(certrole.Node)), forgedNode("node-6"), "gossip does not see"},
+		{"NodeID in use", withCertificate(t, ca.issue(certrole.Node)), duplicate, "NodeID node-1 is in use"},
 		{
-			"NodeID not in the certificate", withCertificate(t, ca.issue(certs.Node, "node-2")), forgedNode("node-4"),
+			"NodeID not in the certificate", withCertificate(t, ca.issue(certrole.Node, "node-2")), forgedNode("node-4"),
 			"the certificate is for NodeID",
 		},
-		{"foreign address", withCertificate(t, ca.issue(certs.Node)), foreignAddrNode, "AllowedCIDRs"},
-		{"TLS handshake failed", withCertificate(t, ca.issue(certs.Client)), forgedNode("node-4"), "tls"},
+		{"foreign address", withCertificate(t, ca.issue(certrole.Node)), foreignAddrNode, "AllowedCIDRs"},
+		{"TLS handshake failed", withCertificate(t, ca.issue(certrole.Client)), forgedNode("node-4"), "tls"},
 	} {
 		if err := propose(tc.credentials, tc.n); err == nil || !strings.Contains(err.Error(), tc.want) {
 			t.Errorf("%s: %v, want %q", tc.name, err, tc.want)

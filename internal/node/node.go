@@ -141,6 +141,8 @@ func New(c *config.Config) *Node {
 		Connections: n.Connections, Tables: n.Stores.attachedTables, Peers: n.member.peers,
 	}
 	n.mount.IsWithdrawing = func() bool { return n.lifecycle.State() >= lifecycle.StateLeaving }
+	n.mount.APIRequires = listen.Requirement(c.APISecurity())
+	n.mount.HandlerRequires = listen.Requirement(c.HandlerSecurity())
 	n.mount.API = ckhttp.New(ckhttp.Config{
 		Node: newAPINode(n), Access: n.ports.HTTPAccess(), Names: c.HostNames(),
 		ForwardServices: c.ForwardServices, ForwardOnly: c.ForwardOnly, Options: c.Describe(),

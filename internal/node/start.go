@@ -234,7 +234,7 @@ func (n *Node) registerMetrics() error {
 // logStarted logs the node's addresses. The HTTP listener must be open, so that its port is known.
 func (n *Node) logStarted() {
 	scheme := "http://"
-	if n.config.TLS != nil && n.config.TLS.HTTP != config.HTTPPlain {
+	if n.config.APISecurity() != config.HTTPPlain {
 		scheme = "https://"
 	}
 	n.logger.Info("node started", "node", n.config.NodeID, "http", n.httpAddr, "raft", n.config.RaftAddr,

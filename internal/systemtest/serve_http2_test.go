@@ -11,7 +11,8 @@ import (
 	"time"
 
 	"github.com/skshohagmiah/clusterkit"
-	"github.com/skshohagmiah/clusterkit/internal/auth/certs"
+	"github.com/skshohagmiah/clusterkit/internal/auth/certrole"
+	"github.com/skshohagmiah/clusterkit/internal/auth/clientauth"
 	"github.com/skshohagmiah/clusterkit/internal/testutil/bubble"
 	"github.com/skshohagmiah/clusterkit/internal/testutil/certstest"
 )
@@ -35,7 +36,7 @@ func serveTLS(t *testing.T, server *http.Server) (newTransport func() *http.Tran
 	go func() { _ = c.Node(0).Serve(server, listener) }()
 	t.Cleanup(func() { _ = server.Close() })
 	ca, cert, key := files.Paths(files.IssueRole(t, "reader"))
-	config, err := certs.LoadClientConfig(ca, cert, key, certs.DefaultDomain)
+	config, err := clientauth.LoadTLS(ca, cert, key, certrole.DefaultDomain)
 	if err != nil {
 		t.Fatal(err)
 	}

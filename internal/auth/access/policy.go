@@ -13,7 +13,7 @@ import (
 
 // The roles that exist without configuration. An application cannot define or issue a name with "@".
 const (
-	// OperatorRole has every permission. It belongs to AuthToken, to Authorize and to the owner of DataDir.
+	// OperatorRole has every permission. It belongs to the secret, AuthToken, Authorize and the owner of DataDir.
 	OperatorRole = "@operator"
 	// NodeRole has all data and streams. It belongs to a node certificate that is presented to the HTTP API.
 	NodeRole = "@node"

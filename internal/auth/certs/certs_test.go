@@ -13,12 +13,15 @@ import (
 	"sync"
 	"testing"
 	"time"
+
+	"github.com/skshohagmiah/clusterkit/internal/auth/authority"
+	"github.com/skshohagmiah/clusterkit/internal/auth/certrole"
 )
 
 // newTestCA returns a CA that is valid for one day.
-func newTestCA(t testing.TB) Pair {
+func newTestCA(t testing.TB) authority.Pair {
 	t.Helper()
-	ca, err := NewCA("test", time.Now(), 24*time.Hour)
+	ca, err := authority.NewCA("test", time.Now(), 24*time.Hour)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -26,10 +29,10 @@ func newTestCA(t testing.TB) Pair {
 }
 
 // issue returns a certificate from ca. By default it is for DefaultDomain and is valid for one hour.
-func issue(t testing.TB, ca Pair, r Request) Pair {
+func issue(t testing.TB, ca authority.Pair, r authority.Request) authority.Pair {
 	t.Helper()
 	if r.Domain == "" {
-		r.Domain = DefaultDomain
+		r.Domain = certrole.DefaultDomain
 	}
 	if r.ValidFor == 0 {
 		r.ValidFrom = time.Now()
@@ -43,11 +46,11 @@ func issue(t testing.TB, ca Pair, r Request) Pair {
 }
 
 // writeNodeFiles writes the CA, certificate and key files to dir, and returns a Config for them.
-func writeNodeFiles(t testing.TB, dir string, ca []byte, p Pair) Config {
+func writeNodeFiles(t testing.TB, dir string, ca []byte, p authority.Pair) Config {
 	t.Helper()
 	c := Config{
 		CA: filepath.Join(dir, "ca.pem"), Cert: filepath.Join(dir, "cert.pem"), Key: filepath.Join(dir, "key.pem"),
-		Domain: DefaultDomain, NodeID: "node-1", Logger: slog.New(slog.DiscardHandler),
+		Domain: certrole.DefaultDomain, NodeID: "node-1", Logger: slog.New(slog.DiscardHandler),
 	}
 	for name, b := range map[string][]byte{c.CA: ca, c.Cert: p.Cert, c.Key: p.Key} {
 		if err := os.WriteFile(name, b, 0o600); err != nil {
@@ -106,9 +109,9 @@ func handshake(t *testing.T, client, server *tls.Config) (clientErr, serverErr e
 }
 
 // newNodeStore returns a Store that trusts ca and holds a node certificate from it.
-func newNodeStore(t *testing.T, ca Pair, nodeIDs ...string) *Store {
+func newNodeStore(t *testing.T, ca authority.Pair, nodeIDs ...string) *Store {
 	t.Helper()
-	return openStore(t, writeNodeFiles(t, t.TempDir(), ca.Cert, issue(t, ca, Request{Role: Node, NodeIDs: nodeIDs})))
+	return openStore(t, writeNodeFiles(t, t.TempDir(), ca.Cert, issue(t, ca, authority.Request{Role: certrole.Node, NodeIDs: nodeIDs})))
 }
 
 func TestHandshake_EnforcesRoles(t *testing.T) {
@@ -118,7 +121,7 @@ func TestHandshake_EnforcesRoles(t *testing.T) {
 	peer := newNodeStore(t, ca)
 	foreignNode := newNodeStore(t, foreignCA)
 	// Open rejects a certificate without the node role, so these configurations are built by hand.
-	presenting := func(p Pair) *tls.Config {
+	presenting := func(p authority.Pair) *tls.Config {
 		pair, err := tls.X509KeyPair(p.Cert, p.Key)
 		if err != nil {
 			t.Fatal(err)
@@ -127,8 +130,8 @@ func TestHandshake_EnforcesRoles(t *testing.T) {
 		c.Certificates = []tls.Certificate{pair}
 		return c
 	}
-	client := presenting(issue(t, ca, Request{Role: Client}))
-	wildcard := presenting(issue(t, ca, Request{Role: Client, Domain: "example.com", Hosts: []string{"*.clusterkit"}}))
+	client := presenting(issue(t, ca, authority.Request{Role: certrole.Client}))
+	wildcard := presenting(issue(t, ca, authority.Request{Role: certrole.Client, Domain: "example.com", Hosts: []string{"*.clusterkit"}}))
 	anonymous := peer.ClientConfig()
 	anonymous.Certificates = nil
 	tls12 := peer.ClientConfig()
@@ -174,7 +177,7 @@ func TestHandshake_RejectsOtherDomain(t *testing.T) {
 	t.Parallel()
 	ca := newTestCA(t)
 	storeIn := func(domain string) *Store {
-		c := writeNodeFiles(t, t.TempDir(), ca.Cert, issue(t, ca, Request{Role: Node, Domain: domain}))
+		c := writeNodeFiles(t, t.TempDir(), ca.Cert, issue(t, ca, authority.Request{Role: certrole.Node, Domain: domain}))
 		c.Domain = domain
 		return openStore(t, c)
 	}
@@ -190,27 +193,27 @@ func TestHandshake_RejectsOtherDomain(t *testing.T) {
 func TestOpen_ExplainsInvalidFiles(t *testing.T) {
 	t.Parallel()
 	ca, foreign := newTestCA(t), newTestCA(t)
-	good := issue(t, ca, Request{Role: Node})
+	good := issue(t, ca, authority.Request{Role: certrole.Node})
 	for _, tc := range []struct {
 		name string
 		ca   []byte
-		pair Pair
+		pair authority.Pair
 		want string
 	}{
 		{"CA file is not PEM", []byte("x"), good, "ca.pem holds no certificate"},
-		{"mismatched key", ca.Cert, Pair{good.Cert, issue(t, ca, Request{Role: Node}).Key}, "key.pem"},
+		{"mismatched key", ca.Cert, authority.Pair{good.Cert, issue(t, ca, authority.Request{Role: certrole.Node}).Key}, "key.pem"},
 		{"foreign CA", foreign.Cert, good, "not valid for server and client authentication"},
 		{
 			"expired", ca.Cert,
-			issue(t, ca, Request{Role: Node, ValidFrom: time.Now().Add(-2 * time.Hour), ValidFor: time.Hour}),
+			issue(t, ca, authority.Request{Role: certrole.Node, ValidFrom: time.Now().Add(-2 * time.Hour), ValidFor: time.Hour}),
 			"expired",
 		},
-		{"client certificate", ca.Cert, issue(t, ca, Request{Role: Client}), "not valid for server and client"},
+		{"client certificate", ca.Cert, issue(t, ca, authority.Request{Role: certrole.Client}), "not valid for server and client"},
 		{
-			"another node", ca.Cert, issue(t, ca, Request{Role: Node, NodeIDs: []string{"node-2", "node-3"}}),
+			"another node", ca.Cert, issue(t, ca, authority.Request{Role: certrole.Node, NodeIDs: []string{"node-2", "node-3"}}),
 			"it is for NodeID node-2, node-3 and not for node-1",
 		},
-		{"another domain", ca.Cert, issue(t, ca, Request{Role: Node, Domain: "b"}), "not node.clusterkit"},
+		{"another domain", ca.Cert, issue(t, ca, authority.Request{Role: certrole.Node, Domain: "b"}), "not node.clusterkit"},
 	} {
 		_, err := Open(writeNodeFiles(t, t.TempDir(), tc.ca, tc.pair))
 		if err == nil || !strings.Contains(err.Error(), tc.want) {
@@ -228,7 +231,7 @@ func TestOpen_ExplainsInvalidFiles(t *testing.T) {
 func TestOpen_AcceptsCertificateThatIsNotValidYet(t *testing.T) {
 	t.Parallel()
 	ca := newTestCA(t)
-	early := issue(t, ca, Request{Role: Node, ValidFrom: time.Now().Add(12 * time.Hour), ValidFor: time.Hour})
+	early := issue(t, ca, authority.Request{Role: certrole.Node, ValidFrom: time.Now().Add(12 * time.Hour), ValidFor: time.Hour})
 	var log bytes.Buffer
 	c := writeNodeFiles(t, t.TempDir(), ca.Cert, early)
 	c.Logger = slog.New(slog.NewTextHandler(&log, nil))
@@ -247,12 +250,12 @@ func TestStore_ReloadsChangedFiles(t *testing.T) {
 	old, next := newTestCA(t), newTestCA(t)
 	dir := t.TempDir()
 	var log bytes.Buffer
-	c := writeNodeFiles(t, dir, old.Cert, issue(t, old, Request{Role: Node}))
+	c := writeNodeFiles(t, dir, old.Cert, issue(t, old, authority.Request{Role: certrole.Node}))
 	c.Logger = slog.New(slog.NewTextHandler(&log, nil))
 	s := openStore(t, c)
 	server := s.ServerConfig() // a listener keeps one configuration across reloads
 	peer := openStore(t, writeNodeFiles(t, t.TempDir(), append(bytes.Clone(old.Cert), next.Cert...),
-		issue(t, next, Request{Role: Node})))
+		issue(t, next, authority.Request{Role: certrole.Node})))
 	check := func(step string, wantOK bool) {
 		t.Helper()
 		setLastCheck(s, reloadCheckInterval)
@@ -262,7 +265,7 @@ func TestStore_ReloadsChangedFiles(t *testing.T) {
 		}
 	}
 	check("only the old CA is trusted", false)
-	writeNodeFiles(t, dir, append(bytes.Clone(old.Cert), next.Cert...), issue(t, old, Request{Role: Node}))
+	writeNodeFiles(t, dir, append(bytes.Clone(old.Cert), next.Cert...), issue(t, old, authority.Request{Role: certrole.Node}))
 	check("both CAs are trusted", true)
 	before := s.expiries()[0].notAfter
 	if err := os.WriteFile(c.Key, []byte("truncated key"), 0o600); err != nil {
@@ -274,7 +277,7 @@ func TestStore_ReloadsChangedFiles(t *testing.T) {
 		t.Errorf("the corrupt file was logged %d times, want 1: %s", n, log.String())
 	}
 	writeNodeFiles(t, dir, next.Cert,
-		issue(t, next, Request{Role: Node, ValidFrom: time.Now(), ValidFor: 2 * time.Hour}))
+		issue(t, next, authority.Request{Role: certrole.Node, ValidFrom: time.Now(), ValidFor: 2 * time.Hour}))
 	check("only the new CA is trusted", true)
 	if !s.expiries()[0].notAfter.After(before) {
 		t.Error("the certificate was not replaced")
@@ -286,10 +289,10 @@ func TestStore_RateLimitsReloads(t *testing.T) {
 	t.Parallel()
 	ca := newTestCA(t)
 	dir := t.TempDir()
-	s := openStore(t, writeNodeFiles(t, dir, ca.Cert, issue(t, ca, Request{Role: Node})))
+	s := openStore(t, writeNodeFiles(t, dir, ca.Cert, issue(t, ca, authority.Request{Role: certrole.Node})))
 	setLastCheck(s, -time.Hour) // in the future, so a slow test cannot trigger a reload
 	first := s.current()
-	writeNodeFiles(t, dir, ca.Cert, issue(t, ca, Request{Role: Node, ValidFrom: time.Now(), ValidFor: 3 * time.Hour}))
+	writeNodeFiles(t, dir, ca.Cert, issue(t, ca, authority.Request{Role: certrole.Node, ValidFrom: time.Now(), ValidFor: 3 * time.Hour}))
 	// Both versions can have the same size, and some kernels give them the same time.
 	if err := os.Chtimes(filepath.Join(dir, "cert.pem"), time.Time{}, time.Now().Add(time.Hour)); err != nil {
 		t.Fatal(err)
@@ -306,19 +309,19 @@ func TestStore_RateLimitsReloads(t *testing.T) {
 func TestIssue_RejectsInvalidRequests(t *testing.T) {
 	t.Parallel()
 	ca := newTestCA(t)
-	for name, r := range map[string]Request{
+	for name, r := range map[string]authority.Request{
 		"host is a role name": {
-			Role: Client, Domain: DefaultDomain, Hosts: []string{"node.clusterkit"},
+			Role: certrole.Client, Domain: certrole.DefaultDomain, Hosts: []string{"node.clusterkit"},
 			ValidFrom: time.Now(), ValidFor: time.Hour,
 		},
-		"outlives the CA": {Role: Node, Domain: DefaultDomain, ValidFrom: time.Now(), ValidFor: 48 * time.Hour},
+		"outlives the CA": {Role: certrole.Node, Domain: certrole.DefaultDomain, ValidFrom: time.Now(), ValidFor: 48 * time.Hour},
 	} {
 		if _, err := ca.Issue(r); err == nil {
 			t.Errorf("%s: got a certificate, want an error", name)
 		}
 	}
-	if _, err := issue(t, ca, Request{Role: Node}).Issue(Request{
-		Role: Node, Domain: DefaultDomain, ValidFrom: time.Now(), ValidFor: time.Minute,
+	if _, err := issue(t, ca, authority.Request{Role: certrole.Node}).Issue(authority.Request{
+		Role: certrole.Node, Domain: certrole.DefaultDomain, ValidFrom: time.Now(), ValidFor: time.Minute,
 	}); err == nil {
 		t.Error("Issue with a node certificate as the CA succeeded, want an error")
 	}
@@ -330,7 +333,7 @@ func TestIssue_SupportsEveryValidNodeID(t *testing.T) {
 	for _, id := range []string{
 		"node-1", "a", "A_b.c-9", "-x-", "_", ".x", "x.", "a..b", "node", strings.Repeat("n", 64),
 	} {
-		c := writeNodeFiles(t, t.TempDir(), ca.Cert, issue(t, ca, Request{Role: Node, NodeIDs: []string{id}}))
+		c := writeNodeFiles(t, t.TempDir(), ca.Cert, issue(t, ca, authority.Request{Role: certrole.Node, NodeIDs: []string{id}}))
 		c.NodeID = id
 		s := openStore(t, c)
 		if ids := s.NodeIDs(s.current().cert.Leaf); len(ids) != 1 || ids[0] != id {
@@ -350,7 +353,7 @@ func TestDomain_Validation(t *testing.T) {
 		"a..b": false,
 		"-a":   false, "a_b": false, strings.Repeat("a", 64): false, strings.Repeat("a.", 60) + "a": false,
 	} {
-		if err := ValidateDomain(domain); (err == nil) != ok {
+		if err := certrole.ValidateDomain(domain); (err == nil) != ok {
 			t.Errorf("%q: got %v, want valid = %v", domain, err, ok)
 		}
 	}

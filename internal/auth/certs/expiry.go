@@ -77,7 +77,11 @@ type expiry struct {
 }
 
 // expiries returns the expiry of the node certificate, followed by that of its root CA.
+// With a secret it returns none, because the node renews its certificates itself.
 func (s *Store) expiries() []expiry {
+	if s.isDerived() {
+		return nil
+	}
 	creds := s.current()
 	leaf, root := creds.cert.Leaf, creds.rootCA
 	return []expiry{

@@ -12,6 +12,8 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/skshohagmiah/clusterkit/internal/auth/authority"
+	"github.com/skshohagmiah/clusterkit/internal/auth/certrole"
 	"github.com/skshohagmiah/clusterkit/internal/testutil/bubble"
 )
 
@@ -49,12 +51,12 @@ func TestRun_WarnsBeforeExpiry(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		dir := t.TempDir()
 		pathOf := func(name string) string { return filepath.Join(dir, name) }
-		ca, err := NewCA("test", time.Now(), 3650*day)
+		ca, err := authority.NewCA("test", time.Now(), 3650*day)
 		if err != nil {
 			t.Fatal(err)
 		}
 		renew := func(lifetime time.Duration) {
-			p, err := ca.Issue(Request{Role: Node, Domain: DefaultDomain, ValidFrom: time.Now(), ValidFor: lifetime})
+			p, err := ca.Issue(authority.Request{Role: certrole.Node, Domain: certrole.DefaultDomain, ValidFrom: time.Now(), ValidFor: lifetime})
 			if err != nil {
 				t.Fatal(err)
 			}
@@ -70,7 +72,7 @@ func TestRun_WarnsBeforeExpiry(t *testing.T) {
 		renew(90 * day)
 		var log logBuffer
 		s, err := Open(Config{
-			CA: pathOf("ca.pem"), Cert: pathOf("node.pem"), Key: pathOf("key.pem"), Domain: DefaultDomain, NodeID: "n",
+			CA: pathOf("ca.pem"), Cert: pathOf("node.pem"), Key: pathOf("key.pem"), Domain: certrole.DefaultDomain, NodeID: "n",
 			Logger: slog.New(slog.NewTextHandler(&log, nil)),
 		})
 		if err != nil {

@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/skshohagmiah/clusterkit/internal/auth/access"
+	"github.com/skshohagmiah/clusterkit/internal/auth/certrole"
 	"github.com/skshohagmiah/clusterkit/internal/transport/connlimit"
 	"github.com/skshohagmiah/clusterkit/internal/transport/netutil"
 )
@@ -20,13 +21,13 @@ import (
 // blocks Close for five seconds on every connection whose peer has stopped reading.
 const closeNotifyTimeout = 100 * time.Millisecond
 
-// Listener adds TLS to an HTTP listener. If mutual is set, every TLS client must present a client or
-// node certificate; otherwise a certificate is optional. If allowPlaintext is set, the listener also
+// Listener adds TLS to an HTTP listener. If mutual is set, every TLS client must present a certificate
+// with a role; otherwise a certificate is optional. If allowPlaintext is set, the listener also
 // accepts connections without TLS. The http.Server must use this package's ConnContext function, so
 // that handlers can inspect the client certificate.
 //
-// A node certificate exempts its connection from package connlimit. A client's connection stays under that
-// limit until a handler counts it toward the client's own limits.
+// The certificate of a node or an operator exempts its connection from package connlimit. A client's connection stays
+// under that limit until a handler counts it toward the client's own limits.
 func (s *Store) Listener(l net.Listener, allowPlaintext, mutual bool) net.Listener {
 	return s.listener(l, allowPlaintext, s.HTTPServerConfig(mutual))
 }
@@ -90,8 +91,11 @@ func (c *serverConn) NetConn() net.Conn { return c.Conn }
 
 var errPlaintextRequest = errors.New("certs: plaintext request to an HTTPS address")
 
+// HTTPSRequired is part of the body of every response that refuses a request because it has no TLS.
+const HTTPSRequired = "this address requires HTTPS"
+
 // httpsRequiredResponse is the response to a plaintext request. net/http sends a similar one.
-const httpsRequiredResponse = "HTTP/1.0 400 Bad Request\r\nConnection: close\r\n\r\nthis address requires HTTPS\n"
+const httpsRequiredResponse = "HTTP/1.0 400 Bad Request\r\nConnection: close\r\n\r\n" + HTTPSRequired + "\n"
 
 func (c *serverConn) Read(b []byte) (int, error) {
 	if secure := c.tls.Load(); secure != nil {
@@ -113,7 +117,8 @@ func (c *serverConn) Read(b []byte) (int, error) {
 			return 0, err
 		}
 		if state := secure.ConnectionState(); len(state.VerifiedChains) > 0 {
-			if id, _ := identify(state.PeerCertificates[0], c.store.config.Domain); id.Role == access.NodeRole {
+			id, _ := certrole.Identify(state.PeerCertificates[0], c.store.config.Domain)
+			if id.Role == access.NodeRole || id.Role == access.OperatorRole {
 				connlimit.Of(c.Conn).MarkAuthenticated()
 			}
 			secure.watchTrust(c.store)
@@ -187,9 +192,9 @@ func ConnectionState(r *http.Request) *tls.ConnectionState {
 }
 
 // RequestHasRole reports whether the client that sent r presented a certificate with the given role.
-func (s *Store) RequestHasRole(r *http.Request, role Role) bool {
+func (s *Store) RequestHasRole(r *http.Request, role certrole.Role) bool {
 	state := ConnectionState(r)
-	return state != nil && len(state.PeerCertificates) > 0 && hasRole(state.PeerCertificates[0], role, s.config.Domain)
+	return state != nil && len(state.PeerCertificates) > 0 && certrole.Has(state.PeerCertificates[0], role, s.config.Domain)
 }
 
 // Identify returns the identity in the certificate of the client that sent r, or false if it presented none.
@@ -199,5 +204,5 @@ func Identify(r *http.Request, domain string) (access.Identity, bool) {
 	if state == nil || len(state.VerifiedChains) == 0 {
 		return access.Identity{}, false
 	}
-	return identify(state.PeerCertificates[0], domain)
+	return certrole.Identify(state.PeerCertificates[0], domain)
 }

@@ -1,6 +1,7 @@
 package certs
 
 import (
+	"cmp"
 	"crypto/tls"
 	"crypto/x509"
 	"errors"
@@ -12,6 +13,9 @@ import (
 	"sync"
 	"sync/atomic"
 	"time"
+
+	"github.com/skshohagmiah/clusterkit/internal/auth/certrole"
+	"github.com/skshohagmiah/clusterkit/internal/auth/secret"
 )
 
 const (
@@ -21,8 +25,12 @@ const (
 	maxFileBytes = 1 << 20
 )
 
-// Config names the certificate files of a node. All fields are required.
+// Config says where the certificates of a node come from: either from Secrets, or from the files CA, Cert and Key.
 type Config struct {
+	// Secrets are the cluster's secrets. The first issues the node's certificates, and all are trusted.
+	Secrets []secret.Secret
+	// Hosts are the names and IP addresses under which HTTP clients verify a certificate from Secrets.
+	Hosts []string
 	// CA is the PEM file with the trusted CA certificates.
 	CA string
 	// Cert is the PEM file with the node certificate, followed by any intermediate certificates.
@@ -36,21 +44,26 @@ type Config struct {
 	Logger *slog.Logger
 }
 
-// Store holds the certificates of a node and reloads them when their files change.
+// Store holds the certificates of a node. It renews them, or reloads them when their files change.
 // It is safe for concurrent use.
 type Store struct {
-	config Config
-	loaded atomic.Pointer[credentials]
+	config      Config
+	authorities []secret.Authority // those of config.Secrets
+	loaded      atomic.Pointer[credentials]
 
 	mu        sync.Mutex // serializes reloads and guards the fields below
 	lastCheck time.Time
 	lastError string // the last reload error that was logged
 }
 
-// credentials is the parsed content of the files at one time. It is immutable.
+// credentials are the node's certificates and trusted CAs at one time. They are immutable.
 type credentials struct {
-	cert   tls.Certificate
-	roots  *x509.CertPool
+	cert  tls.Certificate
+	roots *x509.CertPool
+	// byHost replaces cert for a client that asks for one of Config.Hosts. The key "" stands for an IP address.
+	byHost map[string]tls.Certificate
+
+	// Only files have these.
 	rootCA *x509.Certificate // the root CA of cert; if there are several, the one that expires last
 	stamps [3]fileStamp      // for CA, Cert and Key
 }
@@ -61,12 +74,19 @@ type fileStamp struct {
 	size     int64
 }
 
-// Open loads the files and verifies that they hold a valid node certificate. An error names the
-// file and the problem. Open accepts a certificate that is not valid yet, with a warning, because the
-// machine's clock may not have been set. Handshakes fail until the certificate is valid.
+// Open issues the node's certificates, or loads the files and verifies that they hold a valid node certificate.
+// An error names the file and the problem. Open accepts a certificate that is not valid yet, with a warning, because
+// the machine's clock may not have been set. Handshakes fail until the certificate is valid.
 func Open(c Config) (*Store, error) {
 	s := &Store{config: c, lastCheck: time.Now()}
-	creds, err := s.loadFiles()
+	for _, each := range c.Secrets {
+		authority, err := each.Authority()
+		if err != nil {
+			return nil, fmt.Errorf("certs: derive an authority from the secret: %w", err)
+		}
+		s.authorities = append(s.authorities, authority)
+	}
+	creds, err := s.load()
 	if err != nil {
 		return nil, err
 	}
@@ -78,11 +98,11 @@ func Open(c Config) (*Store, error) {
 	return s, nil
 }
 
-// current returns the credentials. It first checks for changed files, at most once per second.
+// current returns the credentials. It first checks whether they are outdated, at most once per second.
 func (s *Store) current() *credentials {
 	if s.mu.TryLock() { // do not wait for another goroutine's reload
 		if time.Since(s.lastCheck) >= reloadCheckInterval {
-			s.reloadIfChanged()
+			s.reloadIfOutdated()
 			s.lastCheck = time.Now()
 		}
 		s.mu.Unlock()
@@ -90,13 +110,23 @@ func (s *Store) current() *credentials {
 	return s.loaded.Load()
 }
 
-// reloadIfChanged reloads the files if they have changed. If they are invalid, it logs the error
-// once and keeps the previous credentials.
-func (s *Store) reloadIfChanged() {
-	if stamps, err := s.statFiles(); err == nil && stamps == s.loaded.Load().stamps {
+// isDerived reports whether the certificates come from a secret.
+func (s *Store) isDerived() bool { return len(s.authorities) > 0 }
+
+func (s *Store) isOutdated(creds *credentials) bool {
+	if s.isDerived() {
+		return isRenewalDue(creds)
+	}
+	stamps, err := s.statFiles()
+	return err != nil || stamps != creds.stamps
+}
+
+// reloadIfOutdated replaces outdated credentials. If that fails, it logs the error once and keeps them.
+func (s *Store) reloadIfOutdated() {
+	if !s.isOutdated(s.loaded.Load()) {
 		return
 	}
-	creds, err := s.loadFiles()
+	creds, err := s.load()
 	if err != nil {
 		if err.Error() != s.lastError {
 			s.lastError = err.Error()
@@ -107,7 +137,8 @@ func (s *Store) reloadIfChanged() {
 	}
 	s.lastError = ""
 	s.loaded.Store(creds)
-	s.config.Logger.Info("reloaded certificates", "cert", s.config.Cert, "not_after", creds.cert.Leaf.NotAfter)
+	s.config.Logger.Info("reloaded certificates", "cert", cmp.Or(s.config.Cert, "from the secret"),
+		"not_after", creds.cert.Leaf.NotAfter)
 }
 
 // statFiles returns the stamps of the CA, Cert and Key files, in that order.
@@ -126,12 +157,15 @@ func (s *Store) statFiles() (stamps [3]fileStamp, err error) {
 	return stamps, nil
 }
 
-func (s *Store) loadFiles() (*credentials, error) {
+func (s *Store) load() (*credentials, error) {
+	if s.isDerived() {
+		return s.derive()
+	}
 	stamps, err := s.statFiles()
 	if err != nil {
 		return nil, fmt.Errorf("certs: %w", err)
 	}
-	roots, err := loadCAPool(s.config.CA)
+	roots, err := LoadCAPool(s.config.CA)
 	if err != nil {
 		return nil, err
 	}
@@ -146,7 +180,8 @@ func (s *Store) loadFiles() (*credentials, error) {
 	return creds, nil
 }
 
-func loadCAPool(file string) (*x509.CertPool, error) {
+// LoadCAPool returns the CAs in a PEM file. The error names the file.
+func LoadCAPool(file string) (*x509.CertPool, error) {
 	b, err := os.ReadFile(file) //#nosec G304 -- the path comes from the program's configuration
 	if err != nil {
 		return nil, fmt.Errorf("certs: %w", err)
@@ -181,11 +216,11 @@ func (s *Store) validate(creds *credentials) error {
 			}
 		}
 	}
-	if !hasRole(leaf, Node, s.config.Domain) {
+	if !certrole.Has(leaf, certrole.Node, s.config.Domain) {
 		return fmt.Errorf("not a node certificate: it has the names %q and not %s: "+
-			"create one with `clusterkit cert node`", leaf.DNSNames, Node.Name(s.config.Domain))
+			"create one with `clusterkit cert node`", leaf.DNSNames, certrole.Node.Name(s.config.Domain))
 	}
-	if ids := nodeIDs(leaf, s.config.Domain); len(ids) > 0 && !slices.Contains(ids, s.config.NodeID) {
+	if ids := certrole.NodeIDs(leaf, s.config.Domain); len(ids) > 0 && !slices.Contains(ids, s.config.NodeID) {
 		return fmt.Errorf("it is for NodeID %s and not for %s: create one with `clusterkit cert node %s`",
 			strings.Join(ids, ", "), s.config.NodeID, s.config.NodeID)
 	}
@@ -193,47 +228,51 @@ func (s *Store) validate(creds *credentials) error {
 }
 
 // NodeIDs returns the NodeIDs that cert is restricted to. An empty result means any node.
-func (s *Store) NodeIDs(cert *x509.Certificate) []string { return nodeIDs(cert, s.config.Domain) }
+func (s *Store) NodeIDs(cert *x509.Certificate) []string {
+	return certrole.NodeIDs(cert, s.config.Domain)
+}
 
 // ClientConfig returns the TLS configuration for dialing another node. It presents this node's
 // certificate, and requires the node role from the server.
 func (s *Store) ClientConfig() *tls.Config {
 	creds := s.current()
-	return clientConfig(s.config.Domain, creds.roots, creds.cert)
+	return ClientConfig(s.config.Domain, creds.roots, creds.cert)
 }
 
 // ServerConfig returns the TLS configuration for the cluster port. It accepts only node certificates.
 func (s *Store) ServerConfig() *tls.Config {
-	return s.serverConfig(tls.RequireAndVerifyClientCert, requireRole(s.config.Domain, Node))
+	return s.serverConfig(tls.RequireAndVerifyClientCert, requireRole(s.config.Domain, certrole.Node))
 }
 
-// HTTPServerConfig returns the TLS configuration for the HTTP API. It accepts client and node
-// certificates. Unless mutual is set, it also accepts clients that present no certificate.
+// HTTPServerConfig returns the TLS configuration for the HTTP API. It accepts a certificate with any role.
+// Unless mutual is set, it also accepts clients that present no certificate.
 func (s *Store) HTTPServerConfig(mutual bool) *tls.Config {
 	verifyRole := func(cs tls.ConnectionState) error {
-		if len(cs.PeerCertificates) > 0 && clientRole(cs.PeerCertificates[0], s.config.Domain) != "" {
+		if len(cs.PeerCertificates) == 0 {
+			return nil // crypto/tls has checked whether that is allowed.
+		}
+		if _, ok := certrole.Identify(cs.PeerCertificates[0], s.config.Domain); ok {
 			return nil
 		}
-		return requireRole(s.config.Domain, Client, Node)(cs)
+		return requireRole(s.config.Domain, certrole.Client)(cs)
 	}
 	if mutual {
 		return s.serverConfig(tls.RequireAndVerifyClientCert, verifyRole)
 	}
-	return s.serverConfig(tls.VerifyClientCertIfGiven, func(cs tls.ConnectionState) error {
-		if len(cs.PeerCertificates) == 0 {
-			return nil
-		}
-		return verifyRole(cs)
-	})
+	return s.serverConfig(tls.VerifyClientCertIfGiven, verifyRole)
 }
 
 // serverConfig returns a configuration that uses the current credentials for each handshake.
 // It disables session resumption, so that every connection is verified against the current CAs.
 func (s *Store) serverConfig(auth tls.ClientAuthType, verify func(tls.ConnectionState) error) *tls.Config {
-	configFor := func(creds *credentials) *tls.Config {
+	configFor := func(creds *credentials, host string) *tls.Config {
+		cert, ok := creds.byHost[strings.ToLower(host)]
+		if !ok {
+			cert = creds.cert
+		}
 		return &tls.Config{
 			MinVersion:             tls.VersionTLS13,
-			Certificates:           []tls.Certificate{creds.cert},
+			Certificates:           []tls.Certificate{cert},
 			ClientCAs:              creds.roots,
 			ClientAuth:             auth,
 			VerifyConnection:       verify,
@@ -241,53 +280,32 @@ func (s *Store) serverConfig(auth tls.ClientAuthType, verify func(tls.Connection
 			NextProtos:             []string{"http/1.1"},
 		}
 	}
-	c := configFor(s.loaded.Load())
-	c.GetConfigForClient = func(*tls.ClientHelloInfo) (*tls.Config, error) { return configFor(s.current()), nil }
+	c := configFor(s.loaded.Load(), "")
+	c.GetConfigForClient = func(hello *tls.ClientHelloInfo) (*tls.Config, error) {
+		return configFor(s.current(), hello.ServerName), nil
+	}
 	return c
 }
 
-// requireRole returns a VerifyConnection function that rejects a peer with none of the roles.
-func requireRole(domain string, roles ...Role) func(tls.ConnectionState) error {
+// requireRole returns a VerifyConnection function that rejects a peer without the role.
+func requireRole(domain string, role certrole.Role) func(tls.ConnectionState) error {
 	return func(cs tls.ConnectionState) error {
 		if len(cs.PeerCertificates) == 0 {
 			return errors.New("certs: the peer presented no certificate")
 		}
 		leaf := cs.PeerCertificates[0]
-		for _, r := range roles {
-			if hasRole(leaf, r, domain) {
-				return nil
-			}
+		if certrole.Has(leaf, role, domain) {
+			return nil
 		}
-		return fmt.Errorf("certs: the certificate for %q does not have the %s role in %s",
-			leaf.DNSNames, roles[0], domain)
+		return fmt.Errorf("certs: the certificate for %q does not have the %s role in %s", leaf.DNSNames, role, domain)
 	}
 }
 
-// LoadClientConfig returns the TLS configuration for a client outside the cluster. The client trusts the CAs
-// in the PEM file ca, and accepts a server at any address if its certificate has the node role.
-// cert and key name the PEM files of the client certificate. Both are empty if the client has none.
-func LoadClientConfig(ca, cert, key, domain string) (*tls.Config, error) {
-	if err := ValidateDomain(domain); err != nil {
-		return nil, fmt.Errorf("certs: domain %w", err)
-	}
-	roots, err := loadCAPool(ca)
-	if err != nil {
-		return nil, err
-	}
-	c := clientConfig(domain, roots)
-	if cert != "" {
-		pair, err := tls.LoadX509KeyPair(cert, key)
-		if err != nil {
-			return nil, fmt.Errorf("certs: Cert %s with Key %s: %w", cert, key, err)
-		}
-		c.Certificates = []tls.Certificate{pair}
-	}
-	return c, nil
-}
-
-func clientConfig(domain string, roots *x509.CertPool, certificates ...tls.Certificate) *tls.Config {
+// ClientConfig returns the TLS configuration of a client that trusts roots. It accepts a server at any address if its
+// certificate has the node role. The client presents the first of its certificates whose CA the server trusts.
+func ClientConfig(domain string, roots *x509.CertPool, certificates ...tls.Certificate) *tls.Config {
 	return &tls.Config{
 		MinVersion: tls.VersionTLS13, Certificates: certificates, RootCAs: roots,
-		ServerName: Node.Name(domain), VerifyConnection: requireRole(domain, Node),
+		ServerName: certrole.Node.Name(domain), VerifyConnection: requireRole(domain, certrole.Node),
 	}
 }

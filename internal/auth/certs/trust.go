@@ -8,6 +8,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/skshohagmiah/clusterkit/internal/auth/certrole"
 	"github.com/skshohagmiah/clusterkit/internal/transport/netutil"
 )
 
@@ -41,6 +42,13 @@ func trustedUntil(presented []*x509.Certificate, roots *x509.CertPool) (until ti
 	return until, err
 }
 
+// IsDistrust reports whether a connection has failed because one end does not trust the certificate of the other.
+func IsDistrust(err error) bool {
+	_, refusedHere := errors.AsType[x509.UnknownAuthorityError](err)
+	opErr, ok := errors.AsType[*net.OpError](err)
+	return refusedHere || (ok && opErr.Op == "remote error") // crypto/tls reports the peer's alert that way.
+}
+
 // trustCheckInterval is how often an open connection checks that its peer is still trusted.
 const trustCheckInterval = 3 * time.Second
 
@@ -54,6 +62,9 @@ func (s *Store) Watch(conn *tls.Conn, raw net.Conn) net.Conn {
 
 // watchTrust checks the peer's certificate periodically until the connection is closed.
 func (c *tlsConn) watchTrust(store *Store) {
+	if peer := c.ConnectionState().PeerCertificates; store.isDerived() && certrole.Has(peer[0], certrole.Node, store.config.Domain) {
+		return // That node renews its certificate, and the trusted secrets change only with a restart.
+	}
 	// The last successful verification holds until the roots change or validUntil passes.
 	var verifiedRoots *x509.CertPool
 	var validUntil time.Time

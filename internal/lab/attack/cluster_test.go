@@ -16,7 +16,8 @@ import (
 	"testing"
 	"time"
 
-	"github.com/skshohagmiah/clusterkit/internal/auth/certs"
+	"github.com/skshohagmiah/clusterkit/internal/auth/authority"
+	"github.com/skshohagmiah/clusterkit/internal/auth/certrole"
 	"github.com/skshohagmiah/clusterkit/internal/lab/cluster"
 	"github.com/skshohagmiah/clusterkit/internal/lab/cluster/network"
 )
@@ -68,12 +69,12 @@ type testCluster struct {
 // testCA is a certificate authority, with a directory for the files that it issues.
 type testCA struct {
 	dir string
-	ca  certs.Pair
+	ca  authority.Pair
 }
 
 func newTestCA(t *testing.T) *testCA {
 	t.Helper()
-	ca, err := certs.NewCA("attack", time.Now(), time.Hour)
+	ca, err := authority.NewCA("attack", time.Now(), time.Hour)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -82,11 +83,11 @@ func newTestCA(t *testing.T) *testCA {
 
 // issue creates a certificate. It returns the paths of the CA certificate, the certificate and its
 // key.
-func (p *testCA) issue(role certs.Role, name string) (ca, cert, key string) {
-	r := certs.Request{
-		Role: role, Domain: certs.DefaultDomain, CommonName: name, ValidFrom: time.Now(), ValidFor: 50 * time.Minute,
+func (p *testCA) issue(role certrole.Role, name string) (ca, cert, key string) {
+	r := authority.Request{
+		Role: role, Domain: certrole.DefaultDomain, CommonName: name, ValidFrom: time.Now(), ValidFor: 50 * time.Minute,
 	}
-	if role == certs.Node {
+	if role == certrole.Node {
 		r.NodeIDs = []string{name}
 	}
 	pair, err := p.ca.Issue(r)
@@ -126,7 +127,7 @@ func newSecureCluster(t *testing.T, nodes int, env ...string) *testCluster {
 	}, env...)...)
 	s.testCA = newTestCA(t)
 	for _, n := range s.Nodes() {
-		ca, cert, key := s.issue(certs.Node, n.ID)
+		ca, cert, key := s.issue(certrole.Node, n.ID)
 		n.Setenv("TLS_CA", ca)
 		n.Setenv("TLS_CERT", cert)
 		n.Setenv("TLS_KEY", key)

@@ -13,6 +13,7 @@ import (
 	"sync"
 	"testing"
 
+	"github.com/skshohagmiah/clusterkit/internal/auth/certrole"
 	"github.com/skshohagmiah/clusterkit/internal/auth/certs"
 	"github.com/skshohagmiah/clusterkit/internal/lab/cluster"
 )
@@ -75,9 +76,9 @@ func (s *testCluster) startImpostor() *impostor {
 	l, err := h.Listen(s.ctx, "tcp", fmt.Sprint(h.Addr(), ":8080"))
 	must(s.t, err)
 	attackerCA := newTestCA(s.t)
-	ca, cert, key := attackerCA.issue(certs.Node, "node-1")
+	ca, cert, key := attackerCA.issue(certrole.Node, "node-1")
 	store, err := certs.Open(certs.Config{
-		CA: ca, Cert: cert, Key: key, Domain: certs.DefaultDomain, NodeID: "node-1",
+		CA: ca, Cert: cert, Key: key, Domain: certrole.DefaultDomain, NodeID: "node-1",
 		Logger: slog.New(slog.DiscardHandler),
 	})
 	must(s.t, err)

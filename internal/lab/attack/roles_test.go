@@ -15,7 +15,9 @@ import (
 	"time"
 
 	"github.com/skshohagmiah/clusterkit/client"
-	"github.com/skshohagmiah/clusterkit/internal/auth/certs"
+	"github.com/skshohagmiah/clusterkit/internal/auth/authority"
+	"github.com/skshohagmiah/clusterkit/internal/auth/certrole"
+	"github.com/skshohagmiah/clusterkit/internal/auth/clientauth"
 	"github.com/skshohagmiah/clusterkit/internal/lab/cluster"
 	"github.com/skshohagmiah/clusterkit/replica"
 )
@@ -83,15 +85,15 @@ func TestRoleClient_StaysWithinItsGrants(t *testing.T) {
 func TestRoleClient_CannotOperateOrJoin(t *testing.T) {
 	s := startSecureCluster(t, 1, rolesSetting)
 	attacker, n := s.attackerHost(), s.Nodes()[0]
-	pair, err := s.ca.Issue(certs.Request{
-		Role: certs.Client, ClientRole: "tenant", Domain: certs.DefaultDomain,
+	pair, err := s.ca.Issue(authority.Request{
+		Role: certrole.Client, ClientRole: "tenant", Domain: certrole.DefaultDomain,
 		ValidFrom: time.Now(), ValidFor: 10 * time.Minute,
 	})
 	if err != nil {
 		t.Fatal(err)
 	}
-	config, err := certs.LoadClientConfig(s.write("ca.pem", s.ca.Cert), s.write("tenant.pem", pair.Cert),
-		s.write("tenant-key.pem", pair.Key), certs.DefaultDomain)
+	config, err := clientauth.LoadTLS(s.write("ca.pem", s.ca.Cert), s.write("tenant.pem", pair.Cert),
+		s.write("tenant-key.pem", pair.Key), certrole.DefaultDomain)
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -75,6 +75,8 @@ var (
 	errSeedUnavailable = errors.New("the node is unavailable (a proxy or load balancer responded for it)")
 	// errSeedHasNoTopology means that the contacted node has a cluster, but has not applied a topology.
 	errSeedHasNoTopology = errors.New("it belongs to a cluster that has no leader yet")
+	// errDistrust means that this node and the contacted one do not accept each other's credentials.
+	errDistrust = errors.New("the credentials do not match")
 	// errCannotJoin means that the node has no cluster to join and cannot bootstrap one.
 	errCannotJoin = errors.New("clusterkit: this node can neither join nor bootstrap a cluster")
 )

@@ -135,6 +135,8 @@ type Registration struct {
 	// leaveRequested is true if the node's last known record had a leave request.
 	// It keeps its value after the record is removed.
 	leaveRequested bool
+	// distrust is set if the latest attempt has met a node whose credentials do not match.
+	distrust atomic.Pointer[error]
 }
 
 // attempt tries once to register the node. It returns an error only if the node must terminate.
@@ -155,6 +157,9 @@ func (r *Registration) attempt(ctx context.Context) error {
 		Err:        err,
 		QuorumLost: err != nil && m.Peers.QuorumWait().Needed > 0,
 	})
+	if distrust := r.distrust.Swap(nil); distrust != nil && err != nil && verdict != membership.AttemptRefused {
+		verdict, err = membership.AttemptWarn, *distrust // Otherwise it would look like a lost quorum.
+	}
 	switch verdict {
 	case membership.AttemptRefused:
 		return fmt.Errorf("%w: %w", ErrRefused, err)
@@ -214,7 +219,7 @@ func (r *Registration) Submit(ctx context.Context) error {
 	}
 	if gossipErr := m.Gossip.LastJoinError(); err != nil && gossipErr != nil && !m.Peers.HasLivePeer() {
 		return fmt.Errorf("%w: and gossip reaches no member from GossipAddr %s: open the members' GossipAddr to all "+
-			"nodes, by UDP and by TCP, and compare GossipKeys: %w",
+			"nodes, by UDP and by TCP, and compare Secret or GossipKeys: %w",
 			err, m.Self.GossipAddr, gossipErr)
 	}
 	return err
@@ -258,7 +263,8 @@ func (r *Registration) discoverPeers(ctx context.Context) {
 	m := r.Member
 	for delay := discoveryDelay; wakeup.Sleep(ctx, delay) && !m.Peers.HasFoundCluster(); delay *= 2 {
 		r.unapplied.Refresh(m.Store)
-		m.RequestSeeds(ctx, m.Client, m.Peers.CandidateServerAddrs(&r.unapplied), m.Gossip.AddSeeds)
+		m.RequestSeeds(ctx, m.Client, m.Peers.CandidateServerAddrs(&r.unapplied), m.Gossip.AddSeeds,
+			func(err error) { r.distrust.Store(&err) })
 	}
 }
 

@@ -1,6 +1,7 @@
 package join
 
 import (
+	"bytes"
 	"cmp"
 	"context"
 	"encoding/json"
@@ -14,6 +15,7 @@ import (
 	"sync"
 
 	ckhttp "github.com/skshohagmiah/clusterkit/http"
+	"github.com/skshohagmiah/clusterkit/internal/auth/certs"
 	"github.com/skshohagmiah/clusterkit/internal/topology"
 	"github.com/skshohagmiah/clusterkit/internal/transport/peer"
 	"github.com/skshohagmiah/clusterkit/internal/version"
@@ -22,8 +24,10 @@ import (
 
 // RequestSeeds requests gossip addresses from the cluster ports at raftAddrs and from the nodes in the options.
 // Requests to stale addresses can hang, so they all run concurrently, and each response goes to addSeeds immediately.
-// It blocks for up to 2 s.
-func (j *Joiner) RequestSeeds(ctx context.Context, client *peer.Client, raftAddrs []string, addSeeds func([]string)) {
+// It blocks for up to 2 s. It calls onDistrust for each node whose credentials do not match this node's.
+func (j *Joiner) RequestSeeds(
+	ctx context.Context, client *peer.Client, raftAddrs []string, addSeeds func([]string), onDistrust func(error),
+) {
 	ctx, cancel := context.WithTimeout(ctx, joinRequestTimeout)
 	defer cancel()
 	var requests sync.WaitGroup
@@ -34,6 +38,9 @@ func (j *Joiner) RequestSeeds(ctx context.Context, client *peer.Client, raftAddr
 			if errors.Is(err, version.ErrIncompatible) {
 				j.logIncompatiblePeer(addr, err)
 			}
+			if certs.IsDistrust(err) {
+				onDistrust(j.distrustError(addr, err))
+			}
 			if err == nil && identity.GossipAddr != "" {
 				addSeeds([]string{identity.GossipAddr})
 			}
@@ -42,6 +49,9 @@ func (j *Joiner) RequestSeeds(ctx context.Context, client *peer.Client, raftAddr
 	for _, addr := range j.config.SeedAddrs() {
 		requests.Go(func() {
 			info, err := j.fetchJoinInfo(ctx, addr)
+			if errors.Is(err, errDistrust) {
+				onDistrust(err)
+			}
 			if err != nil {
 				return
 			}
@@ -52,6 +62,17 @@ func (j *Joiner) RequestSeeds(ctx context.Context, client *peer.Client, raftAddr
 			}
 		})
 	}
+}
+
+// distrustError explains that this node and the one at addr do not trust each other. It is no reason to stop trying,
+// because a stranger may have taken over that address.
+func (j *Joiner) distrustError(addr string, cause error) error {
+	if len(j.config.Secrets) > 0 {
+		return fmt.Errorf("%w: the node at %s has a different secret: give all nodes the same Security.Secret, and "+
+			"add a new one to all of them before it comes first on any (%w)", errDistrust, addr, cause)
+	}
+	return fmt.Errorf("%w: give this node the same Security.Secret as the one at %s, or a valid certificate from the "+
+		"same CA (%w)", errDistrust, addr, cause)
 }
 
 // logIncompatiblePeer explains once why this node may find no peers. Only the Raft leader can refuse a member, but
@@ -103,6 +124,8 @@ func (j *Joiner) queryMembers(ctx context.Context, members []string) (info ckhtt
 func joinErrorPriority(err error) int {
 	switch {
 	case errors.Is(err, errSeedHasNoTopology), errors.Is(err, errSeedUnavailable):
+		return 3
+	case errors.Is(err, errDistrust): // JoinAddr may also lead to this node, which would hide that error.
 		return 2
 	case errors.Is(err, errSeedHasNoCluster):
 		return 1
@@ -207,9 +230,12 @@ func (j *Joiner) fetchJoinInfo(ctx context.Context, addr string) (info ckhttp.Jo
 		return info, err
 	}
 	resp, err := transport.RoundTrip(req)
+	if certs.IsDistrust(err) {
+		return info, j.distrustError(addr, err)
+	}
 	if err != nil {
-		return info, fmt.Errorf("%w (check that this is the HTTPAddr of a running member, and that both nodes have "+
-			"certificates from the same CA, or none)", err)
+		return info, fmt.Errorf("%w (check that this is the HTTPAddr of a running member, that both nodes or neither "+
+			"have a secret or certificates, and that the network passes packets as large as its MTU)", err)
 	}
 	defer func() { _ = resp.Body.Close() }()
 	body, err := io.ReadAll(io.LimitReader(resp.Body, maxJoinResponseBytes))
@@ -218,6 +244,8 @@ func (j *Joiner) fetchJoinInfo(ctx context.Context, addr string) (info ckhttp.Jo
 		return info, err
 	case resp.StatusCode == http.StatusServiceUnavailable:
 		return info, errSeedUnavailable
+	case resp.StatusCode == http.StatusForbidden, bytes.Contains(body, []byte(certs.HTTPSRequired)):
+		return info, j.distrustError(addr, fmt.Errorf("GET /join-info returned %d", resp.StatusCode))
 	case resp.StatusCode != http.StatusOK:
 		return info, fmt.Errorf("GET /join-info returned %d: is this the HTTPAddr of a member "+
 			"with a compatible release?", resp.StatusCode)

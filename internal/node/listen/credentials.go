@@ -16,7 +16,7 @@ import (
 	"github.com/skshohagmiah/clusterkit/internal/util/guard"
 )
 
-// LoadCerts loads the certificates if Security.TLS is set.
+// LoadCerts loads the certificates if Security.Secret or Security.TLS is set.
 func (p *Ports) LoadCerts() error {
 	if p.config.TLS == nil {
 		return nil
@@ -32,11 +32,12 @@ func (p *Ports) LoadCerts() error {
 // Certs returns the node's certificates. It returns nil without TLS, and before LoadCerts.
 func (p *Ports) Certs() *certs.Store { return p.certs.Load() }
 
-// openCertStore opens a new store for the files in Security.TLS, which must not be nil.
+// openCertStore opens a new store for the secret or the files. The node must have one of them.
 func (p *Ports) openCertStore() (*certs.Store, error) {
 	files := p.config.TLS
 	store, err := certs.Open(certs.Config{
 		CA: files.CA, Cert: files.Cert, Key: files.Key, Domain: files.Domain, NodeID: p.config.NodeID, Logger: p.logger,
+		Secrets: p.config.Secrets, Hosts: p.config.CertificateHosts(),
 	})
 	if err != nil {
 		return nil, fmt.Errorf("clusterkit: Options.Security.TLS: %w", err)
@@ -71,15 +72,20 @@ func (p *Ports) ListenCluster(clusterID string, logger *slog.Logger) (*peer.Port
 	return peer.Listen(portConfig)
 }
 
-// SecureHTTP adds local authentication and TLS to the listener of the HTTP API. A node with
-// certificates accepts TLS even if its API is plain HTTP, because joining nodes use mutual TLS.
+// SecureHTTP adds local authentication and TLS to the listener of the HTTP API. It accepts clients with and without
+// TLS, because joining nodes always use it, and probes may not. The handler must enforce a Requirement.
 func (p *Ports) SecureHTTP(l net.Listener) net.Listener {
 	l = p.localAuth.Load().Listener(l)
 	store := p.certs.Load()
 	if store == nil {
 		return l
 	}
-	return store.Listener(l, p.config.TLS.HTTP == config.HTTPPlain, p.config.TLS.HTTP == config.HTTPSMutual)
+	return store.Listener(l, true, false)
+}
+
+// Requirement returns what a handler on a listener of SecureHTTP must require, for a level of security.
+func Requirement(level config.HTTPSecurity) ckhttp.Requirement {
+	return ckhttp.Requirement{TLS: level != config.HTTPPlain, Certificate: level == config.HTTPSMutual}
 }
 
 // SecureApplication adds TLS to the listener of an application's server, if the node has certificates.
@@ -108,8 +114,8 @@ func (p *Ports) HTTPAccess() ckhttp.Access {
 	}
 	if p.config.Authorize != nil {
 		settings.Authorize = p.authorize
-	} else if p.config.AuthToken != "" {
-		settings.Authorize = ckhttp.BearerTokens(p.config.AuthToken)
+	} else if tokens := p.config.OperatorTokens(); len(tokens) > 0 {
+		settings.Authorize = ckhttp.BearerTokens(tokens...)
 	}
 	return settings
 }

@@ -102,7 +102,7 @@ func (p *Ports) LogHTTPExposure() {
 	if !config.IsExposed(p.config.HTTPAddr) && !config.IsExposed(p.config.HTTPBindAddr) {
 		return
 	}
-	encrypted := p.config.TLS != nil && p.config.TLS.HTTP != config.HTTPPlain
+	encrypted := p.config.APISecurity() != config.HTTPPlain
 	settings := p.HTTPAccess()
 	switch {
 	case p.config.AuthToken != "" && !encrypted:

@@ -12,7 +12,8 @@ import (
 	"time"
 
 	"github.com/skshohagmiah/clusterkit"
-	"github.com/skshohagmiah/clusterkit/internal/auth/certs"
+	"github.com/skshohagmiah/clusterkit/internal/auth/authority"
+	"github.com/skshohagmiah/clusterkit/internal/auth/certrole"
 	"github.com/skshohagmiah/clusterkit/internal/topology"
 	"github.com/skshohagmiah/clusterkit/raftstore/fsm"
 )
@@ -20,13 +21,13 @@ import (
 // pki is a test CA with a directory for certificate files.
 type pki struct {
 	t   *testing.T
-	ca  certs.Pair
+	ca  authority.Pair
 	dir string
 }
 
 func newPKI(t *testing.T) *pki {
 	t.Helper()
-	ca, err := certs.NewCA("test", time.Now(), 24*time.Hour)
+	ca, err := authority.NewCA("test", time.Now(), 24*time.Hour)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -34,10 +35,10 @@ func newPKI(t *testing.T) *pki {
 }
 
 // issue returns a new certificate and key for the role and the node IDs.
-func (p *pki) issue(role certs.Role, ids ...string) certs.Pair {
+func (p *pki) issue(role certrole.Role, ids ...string) authority.Pair {
 	p.t.Helper()
-	pair, err := p.ca.Issue(certs.Request{
-		Role: role, Domain: certs.DefaultDomain, NodeIDs: ids, ValidFrom: time.Now(), ValidFor: time.Hour,
+	pair, err := p.ca.Issue(authority.Request{
+		Role: role, Domain: certrole.DefaultDomain, NodeIDs: ids, ValidFrom: time.Now(), ValidFor: time.Hour,
 	})
 	if err != nil {
 		p.t.Fatal(err)
@@ -46,7 +47,7 @@ func (p *pki) issue(role certs.Role, ids ...string) certs.Pair {
 }
 
 // files writes the CA certificate and the key pair to disk, and returns their paths.
-func (p *pki) files(pair certs.Pair) *clusterkit.TLS {
+func (p *pki) files(pair authority.Pair) *clusterkit.TLS {
 	p.t.Helper()
 	dir, err := os.MkdirTemp(p.dir, "node-")
 	if err != nil {
@@ -67,14 +68,14 @@ func (p *pki) files(pair certs.Pair) *clusterkit.TLS {
 // secure gives a node its own certificate and the common gossip key.
 func (p *pki) secure(o *clusterkit.Options) {
 	o.Security = clusterkit.Security{
-		TLS: p.files(p.issue(certs.Node, o.NodeID)), GossipKeys: [][]byte{make([]byte, 32)},
+		TLS: p.files(p.issue(certrole.Node, o.NodeID)), GossipKeys: [][]byte{make([]byte, 32)},
 	}
 }
 
 // client returns an HTTPS client on the network. It presents pair unless pair is nil.
-func (p *pki) client(network clusterkit.Network, pair *certs.Pair) *http.Client {
+func (p *pki) client(network clusterkit.Network, pair *authority.Pair) *http.Client {
 	p.t.Helper()
-	tlsConfig := &tls.Config{RootCAs: x509.NewCertPool(), ServerName: certs.Node.Name(certs.DefaultDomain)}
+	tlsConfig := &tls.Config{RootCAs: x509.NewCertPool(), ServerName: certrole.Node.Name(certrole.DefaultDomain)}
 	tlsConfig.RootCAs.AppendCertsFromPEM(p.ca.Cert)
 	if pair != nil {
 		certificate, err := tls.X509KeyPair(pair.Cert, pair.Key)
@@ -113,7 +114,7 @@ func testTLSClusterServesAndFailsOver(t *testing.T, c *cluster) {
 		t.Fatal(err)
 	}
 	url := "https://" + httpAddr(2) + "/cluster"
-	clientCert := authority.issue(certs.Client)
+	clientCert := authority.issue(certrole.Client)
 	resp, err := authority.client(c.Network(2), &clientCert).Get(url)
 	if err != nil {
 		t.Fatalf("a client with a certificate: %v", err)

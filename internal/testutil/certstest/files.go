@@ -9,14 +9,15 @@ import (
 	"time"
 
 	"github.com/skshohagmiah/clusterkit"
-	"github.com/skshohagmiah/clusterkit/internal/auth/certs"
+	"github.com/skshohagmiah/clusterkit/internal/auth/authority"
+	"github.com/skshohagmiah/clusterkit/internal/auth/certrole"
 )
 
 // Files is a directory that holds a CA certificate (ca.pem) and the certificates and keys that the CA
 // issued (NAME.pem and NAME-key.pem).
 type Files struct {
 	dir string
-	ca  certs.Pair
+	ca  authority.Pair
 }
 
 // New creates a CA in a temporary directory. It issues a certificate for each node ID, a client
@@ -24,17 +25,17 @@ type Files struct {
 // shares the CA. The certificates are valid for one hour. New fails the test on any error.
 func New(t *testing.T, nodes ...string) Files {
 	t.Helper()
-	ca, err := certs.NewCA("test", time.Now(), 24*time.Hour)
+	ca, err := authority.NewCA("test", time.Now(), 24*time.Hour)
 	if err != nil {
 		t.Fatal(err)
 	}
 	f := Files{dir: t.TempDir(), ca: ca}
 	f.write(t, "ca.pem", ca.Cert)
 	for _, id := range nodes {
-		f.issue(t, id, certs.Request{Role: certs.Node, Domain: certs.DefaultDomain, NodeIDs: []string{id}})
+		f.issue(t, id, authority.Request{Role: certrole.Node, Domain: certrole.DefaultDomain, NodeIDs: []string{id}})
 	}
-	f.issue(t, "ops", certs.Request{Role: certs.Client, Domain: certs.DefaultDomain})
-	f.issue(t, "elsewhere", certs.Request{Role: certs.Node, Domain: "elsewhere"})
+	f.issue(t, "ops", authority.Request{Role: certrole.Client, Domain: certrole.DefaultDomain})
+	f.issue(t, "elsewhere", authority.Request{Role: certrole.Node, Domain: "elsewhere"})
 	return f
 }
 
@@ -42,11 +43,11 @@ func New(t *testing.T, nodes ...string) Files {
 func (f Files) IssueRole(t *testing.T, role string) string {
 	t.Helper()
 	name := role + "-" + rand.Text()
-	f.issue(t, name, certs.Request{Role: certs.Client, Domain: certs.DefaultDomain, ClientRole: role})
+	f.issue(t, name, authority.Request{Role: certrole.Client, Domain: certrole.DefaultDomain, ClientRole: role})
 	return name
 }
 
-func (f Files) issue(t *testing.T, name string, r certs.Request) {
+func (f Files) issue(t *testing.T, name string, r authority.Request) {
 	t.Helper()
 	r.ValidFrom = time.Now()
 	r.ValidFor = time.Hour

@@ -16,6 +16,8 @@ import (
 	"testing"
 	"time"
 
+	"github.com/skshohagmiah/clusterkit/internal/auth/authority"
+	"github.com/skshohagmiah/clusterkit/internal/auth/certrole"
 	"github.com/skshohagmiah/clusterkit/internal/auth/certs"
 )
 
@@ -35,14 +37,14 @@ func newCertStore(t *testing.T) *certs.Store {
 }
 
 // newCertStoreIn is like newCertStore, but writes the files to dir and also returns the CA.
-func newCertStoreIn(t *testing.T, dir string) (*certs.Store, certs.Pair) {
+func newCertStoreIn(t *testing.T, dir string) (*certs.Store, authority.Pair) {
 	t.Helper()
-	ca, err := certs.NewCA("test", time.Now(), time.Hour)
+	ca, err := authority.NewCA("test", time.Now(), time.Hour)
 	if err != nil {
 		t.Fatal(err)
 	}
-	nodeCert, err := ca.Issue(certs.Request{
-		Role: certs.Node, Domain: certs.DefaultDomain, NodeIDs: []string{"node-1"},
+	nodeCert, err := ca.Issue(authority.Request{
+		Role: certrole.Node, Domain: certrole.DefaultDomain, NodeIDs: []string{"node-1"},
 		ValidFrom: time.Now(), ValidFor: time.Minute,
 	})
 	if err != nil {
@@ -50,7 +52,7 @@ func newCertStoreIn(t *testing.T, dir string) (*certs.Store, certs.Pair) {
 	}
 	c := certs.Config{
 		CA: filepath.Join(dir, "ca.pem"), Cert: filepath.Join(dir, "cert.pem"), Key: filepath.Join(dir, "key.pem"),
-		Domain: certs.DefaultDomain, NodeID: "node-1", Logger: slog.New(slog.DiscardHandler),
+		Domain: certrole.DefaultDomain, NodeID: "node-1", Logger: slog.New(slog.DiscardHandler),
 	}
 	for name, b := range map[string][]byte{c.CA: ca.Cert, c.Cert: nodeCert.Cert, c.Key: nodeCert.Key} {
 		if err := os.WriteFile(name, b, 0o600); err != nil {

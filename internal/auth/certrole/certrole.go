@@ -1,4 +1,6 @@
-package certs
+// Package certrole reads and writes the DNS names that give a certificate its role. It is not public API.
+// Package certs explains them.
+package certrole
 
 import (
 	"crypto/x509"
@@ -22,10 +24,11 @@ const (
 // Role defines what the holder of a certificate may do.
 type Role string
 
-// The roles. A node may do everything that a client may.
+// The roles. A node may do everything that a client may. Operator is for a client that holds the cluster's secret.
 const (
-	Node   Role = "node"
-	Client Role = "client"
+	Node     Role = "node"
+	Client   Role = "client"
+	Operator Role = "operator"
 )
 
 // Name returns the DNS name that represents the role in a certificate.
@@ -48,13 +51,13 @@ func ValidateDomain(domain string) error {
 	return nil
 }
 
-// hasRole reports whether cert contains the exact name of the role. Wildcards do not match.
-func hasRole(cert *x509.Certificate, role Role, domain string) bool {
+// Has reports whether cert contains the exact name of the role. Wildcards do not match.
+func Has(cert *x509.Certificate, role Role, domain string) bool {
 	return slices.Contains(cert.DNSNames, role.Name(domain))
 }
 
-// nodeIDs returns the NodeIDs that cert is restricted to. An empty result means any node.
-func nodeIDs(cert *x509.Certificate, domain string) []string {
+// NodeIDs returns the NodeIDs that cert is restricted to. An empty result means any node.
+func NodeIDs(cert *x509.Certificate, domain string) []string {
 	var ids []string
 	for _, name := range cert.DNSNames {
 		if id, ok := strings.CutSuffix(name, "."+Node.Name(domain)); ok && id != "" {
@@ -81,14 +84,16 @@ func clientRole(cert *x509.Certificate, domain string) string {
 	return roles[0]
 }
 
-// identify returns the identity of a verified certificate at the HTTP API, or false if it has none.
-func identify(cert *x509.Certificate, domain string) (access.Identity, bool) {
+// Identify returns the identity of a verified certificate at the HTTP API, or false if it has none.
+func Identify(cert *x509.Certificate, domain string) (access.Identity, bool) {
 	role := clientRole(cert, domain)
 	switch {
 	case role != "":
-	case hasRole(cert, Node, domain):
+	case Has(cert, Node, domain):
 		role = access.NodeRole
-	case hasRole(cert, Client, domain):
+	case Has(cert, Operator, domain):
+		role = access.OperatorRole
+	case Has(cert, Client, domain):
 		role = access.DefaultRole
 	default:
 		return access.Identity{}, false

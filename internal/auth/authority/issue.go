@@ -1,4 +1,8 @@
-package certs
+// Package authority creates certificates for people to hand out. It is not public API, and a node does not link it.
+//
+// [NewCA] creates an authority whose key the operator keeps, and [FromSecret] derives one from a cluster's secret.
+// Both issue certificates with [Pair.Issue]. [Export] returns what a client needs to verify nodes that use a secret.
+package authority
 
 import (
 	"crypto/ecdsa"
@@ -15,6 +19,7 @@ import (
 	"time"
 
 	"github.com/skshohagmiah/clusterkit/internal/auth/access"
+	"github.com/skshohagmiah/clusterkit/internal/auth/certrole"
 )
 
 // clockSkewAllowance backdates a new certificate, so that a host with a slow clock accepts it.
@@ -25,7 +30,7 @@ type Pair struct{ Cert, Key []byte }
 
 // Request describes a certificate to issue.
 type Request struct {
-	Role Role
+	Role certrole.Role
 	// Domain is the suffix of the role names, usually DefaultDomain.
 	Domain string
 	// NodeIDs restricts a node certificate to these nodes. If it is empty, any node may use it.
@@ -72,16 +77,16 @@ func (ca Pair) Issue(r Request) (Pair, error) {
 	template.KeyUsage = x509.KeyUsageDigitalSignature
 	template.ExtKeyUsage = []x509.ExtKeyUsage{x509.ExtKeyUsageClientAuth}
 	template.DNSNames = []string{r.Role.Name(r.Domain)}
-	if r.Role == Client && r.ClientRole != "" {
+	if r.Role == certrole.Client && r.ClientRole != "" {
 		if err := access.ValidateRoleName(r.ClientRole); err != nil {
 			return Pair{}, fmt.Errorf("certs: %w", err)
 		}
-		template.DNSNames = []string{r.ClientRole + "." + Client.Name(r.Domain)}
+		template.DNSNames = []string{r.ClientRole + "." + certrole.Client.Name(r.Domain)}
 	}
-	if r.Role == Node {
+	if r.Role == certrole.Node {
 		template.ExtKeyUsage = append(template.ExtKeyUsage, x509.ExtKeyUsageServerAuth)
 		for _, id := range r.NodeIDs {
-			template.DNSNames = append(template.DNSNames, id+"."+Node.Name(r.Domain))
+			template.DNSNames = append(template.DNSNames, id+"."+certrole.Node.Name(r.Domain))
 		}
 	}
 	for _, host := range r.Hosts {
@@ -118,6 +123,10 @@ func sign(template, parent *x509.Certificate, signerKey any) (Pair, error) {
 	if err != nil {
 		return Pair{}, fmt.Errorf("certs: sign: %w", err)
 	}
+	return encodePair(der, key)
+}
+
+func encodePair(der []byte, key *ecdsa.PrivateKey) (Pair, error) {
 	keyDER, err := x509.MarshalPKCS8PrivateKey(key)
 	if err != nil {
 		return Pair{}, fmt.Errorf("certs: encode the key: %w", err)

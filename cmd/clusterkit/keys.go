@@ -1,0 +1,108 @@
+package main
+
+import (
+	"errors"
+	"fmt"
+	"io"
+	"os"
+
+	"github.com/skshohagmiah/clusterkit/internal/auth/authority"
+	"github.com/skshohagmiah/clusterkit/internal/auth/secret"
+)
+
+// secretFlag gives a command the cluster's secret. It reads the nodes' variables too, so that a command needs no flag
+// in a node's container.
+type secretFlag struct {
+	SecretFile string `env:"CLUSTER_SECRET_FILE" placeholder:"FILE" help:"File with the cluster's secret, or with several during a rotation. CLUSTER_SECRET may hold its content instead."`
+}
+
+// hasSecret reports whether the user has given a secret.
+func (f secretFlag) hasSecret() bool { return f.SecretFile != "" || os.Getenv("CLUSTER_SECRET") != "" }
+
+// maxSecretFileBytes limits how much of a secret's file is read. A secret has 44 characters.
+const maxSecretFileBytes = 4 << 10
+
+// loadSecrets returns at least one secret. Its errors omit the path, which may be a misplaced secret.
+func (f secretFlag) loadSecrets() ([]secret.Secret, error) {
+	if !f.hasSecret() {
+		return nil, errors.New("the command needs the cluster's secret: set --secret-file or CLUSTER_SECRET_FILE")
+	}
+	source, text := "CLUSTER_SECRET", os.Getenv("CLUSTER_SECRET")
+	if f.SecretFile != "" {
+		content, err := readPrefix(f.SecretFile, maxSecretFileBytes)
+		if err != nil {
+			return nil, fmt.Errorf("--secret-file: %w: use the path of a readable file", errors.Unwrap(err))
+		}
+		source, text = "--secret-file", string(content)
+	}
+	secrets, err := secret.Parse(text)
+	if err != nil {
+		return nil, fmt.Errorf("%s: %w", source, err)
+	}
+	return secrets, nil
+}
+
+// readPrefix returns at most limit bytes of a file. The error is an *os.PathError.
+func readPrefix(path string, limit int64) ([]byte, error) {
+	f, err := os.Open(path) //#nosec G304 -- the operator chooses the file
+	if err != nil {
+		return nil, err
+	}
+	defer func() { _ = f.Close() }()
+	return io.ReadAll(io.LimitReader(f, limit))
+}
+
+// keysCmd groups the commands for the cluster's secret.
+type keysCmd struct {
+	Generate keysGenerateCmd `cmd:"" help:"Print a new secret for a cluster. It can also serve as a gossip key."`
+	Show     keysShowCmd     `cmd:"" help:"Print the authority's certificate and the operators' token of a secret."`
+}
+
+type keysGenerateCmd struct{}
+
+// Run prints 256 random bits in base64.
+func (c *keysGenerateCmd) Run(e *env) error {
+	safePrintf(e.stdout, "%s\n", authority.NewSecret())
+	return nil
+}
+
+// keysShowCmd prints what a client needs that must not hold the secret.
+type keysShowCmd struct {
+	secretFlag
+	Part string   `arg:"" optional:"" enum:"all,ca,token" default:"all" help:"What to print: all, ca or token."`
+	Host []string `placeholder:"HOST" help:"Name, IP address or network under which clients reach the nodes. A name includes its subdomains. Repeatable. Default: all private IP addresses."`
+}
+
+// Help implements kong.HelpProvider.
+func (*keysShowCmd) Help() string {
+	return `Prometheus, curl, a browser and people without the secret verify a node with the certificate:
+
+    clusterkit keys show ca --secret-file secret > ca.pem
+    clusterkit keys show token --secret-file secret > token
+    curl --cacert ca.pem https://10.0.0.1:8080/status
+
+` + "The certificate is public. It is valid only for localhost, node.clusterkit and the hosts in --host, because " +
+		"every node can sign with it. Before you import it into a browser, list exactly your nodes there.\n\n" +
+		"The token allows every operation and all data, but does not let its holder act as a node. Neither reveals " +
+		"the secret. For a list of secrets, the command prints all authorities, and the token of the first."
+}
+
+// Run prints nothing if it fails.
+func (c *keysShowCmd) Run(e *env) error {
+	secrets, err := c.loadSecrets()
+	if err != nil {
+		return err
+	}
+	var certificates []byte
+	for _, s := range secrets {
+		certificate, err := authority.Export(s, c.Host)
+		if err != nil {
+			return err
+		}
+		certificates = append(certificates, certificate...)
+	}
+	output := map[string]string{"ca": string(certificates), "token": secrets[0].Token() + "\n"}
+	output["all"] = output["ca"] + output["token"]
+	_, err = io.WriteString(e.stdout, output[c.Part])
+	return err
+}
