@@ -260,8 +260,8 @@ func (c *ClusterKit) Handler() http.Handler {
 // Serve runs the application's own HTTP server on l. [ClusterKit.Run] calls it; call it yourself for a listener of
 // your own, or for a second server. The server gets these protections:
 //
-//   - With Security.TLS, the listener uses the node's certificate and reloads it when the files
-//     change. TLS.HTTP decides whether clients must use TLS and present a certificate.
+//   - With Security.Secret or Security.TLS, the listener offers the node's current certificate.
+//     TLS.HTTP decides whether clients must use TLS and present a certificate.
 //     Request.TLS is set for requests that arrive over TLS.
 //   - At most 10,000 connections without a client certificate stay open, or fewer if the process
 //     has a low file limit. A new connection evicts the one that has been idle longest.
@@ -382,7 +382,7 @@ func (s Streams) Listen(protocol string) (net.Listener, error) {
 // They connect to Options.HTTPAddr with DialStream of package client. The NodeID of their streams
 // is empty.
 //
-// A client must present Security.AuthToken or a client certificate, or prove that it can read this
+// A client must present an operators' token or a client certificate, or prove that it can read this
 // node's DataDir. With Security.Insecure and no AuthToken, any client may connect. A client with one
 // of Security.Roles may connect only if ClientRole.Streams lists the protocol.
 func (s Streams) ListenClients(protocol string) (net.Listener, error) {

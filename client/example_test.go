@@ -4,15 +4,19 @@ import (
 	"context"
 	"crypto/tls"
 	"crypto/x509"
+	"errors"
 	"fmt"
 	"io"
 	"log"
+	"log/slog"
 	"net/http"
 	"net/http/httptest"
 	"os"
 	"time"
 
+	"github.com/skshohagmiah/clusterkit"
 	"github.com/skshohagmiah/clusterkit/client"
+	"github.com/skshohagmiah/clusterkit/internal/auth/authority"
 )
 
 // exampleCluster starts a fake cluster of the nodes a, b and c. Node a is the primary.
@@ -140,4 +144,33 @@ func ExampleWithForwarding() {
 	routes, err := c.Ready(context.Background())
 	fmt.Println(len(routes.Nodes), "nodes", err)
 	// Output: 3 nodes <nil>
+}
+
+func ExampleWithSecret() {
+	secret := authority.NewSecret() // what "clusterkit keys generate" prints
+	dir, err := os.MkdirTemp("", "clusterkit-example-")
+	if err != nil {
+		log.Fatal(err)
+	}
+	defer os.RemoveAll(dir)
+	node, err := clusterkit.NewClusterKit(clusterkit.Options{
+		NodeID: "node-1", HTTPAddr: "127.0.0.1:0", DataDir: dir, Logger: slog.New(slog.DiscardHandler),
+		Security: clusterkit.Security{Secret: secret, AuthReads: true},
+	})
+	if err != nil {
+		log.Fatal(err)
+	}
+	defer node.Stop()
+	if err := errors.Join(node.Start(), node.WaitReady(context.Background())); err != nil {
+		log.Fatal(err)
+	}
+
+	c, err := client.New([]string{node.Snapshot().Nodes[0].IP}, client.WithSecret(secret))
+	if err != nil {
+		log.Fatal(err)
+	}
+	defer c.Close()
+	routes, err := c.Ready(context.Background())
+	fmt.Println(len(routes.Nodes), "node", err)
+	// Output: 1 node <nil>
 }

@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"github.com/skshohagmiah/clusterkit/http/api"
+	"github.com/skshohagmiah/clusterkit/internal/auth/certs"
 	"github.com/skshohagmiah/clusterkit/internal/auth/clientauth"
 	"github.com/skshohagmiah/clusterkit/internal/auth/httpauth"
 	"github.com/skshohagmiah/clusterkit/internal/transport/streams"
@@ -316,6 +317,9 @@ func (c *Client) fetch(ctx context.Context, from source, wait time.Duration, onR
 		req.Header.Set(streams.ClusterHeader, c.Routes().ClusterID)
 	}
 	resp, err := c.send(from.api, req)
+	if c.opts.secret != nil && certs.IsDistrust(err) {
+		return fmt.Errorf("the node has a different secret: pass the cluster's to WithSecret (%w)", err)
+	}
 	if err != nil {
 		return err
 	}
@@ -327,8 +331,11 @@ func (c *Client) fetch(ctx context.Context, from source, wait time.Duration, onR
 	case http.StatusOK:
 	case http.StatusUnauthorized, http.StatusForbidden:
 		return &permanentError{
-			fmt.Errorf("GET /cluster returned %d: pass the cluster's token to WithAuthToken", resp.StatusCode),
+			fmt.Errorf("GET /cluster returned %d: use WithSecret, or pass a token to WithAuthToken, and "+
+				"any certificate that the cluster requires to WithCertificates", resp.StatusCode),
 		}
+	case http.StatusBadRequest:
+		return errors.New("GET /cluster returned 400: if the node requires HTTPS, use WithSecret or WithCertificates")
 	default:
 		return fmt.Errorf("GET /cluster returned %d", resp.StatusCode)
 	}

@@ -4,9 +4,13 @@ import (
 	"context"
 	"crypto/tls"
 	"errors"
+	"fmt"
 	"log/slog"
+	"net/http"
+	"net/http/httptest"
 	"os"
 	"path/filepath"
+	"strconv"
 	"strings"
 	"testing"
 	"time"
@@ -98,6 +102,87 @@ func TestReady_RequiresCertificateAndToken(t *testing.T) {
 	} {
 		if err := ready(ctx, opts...); err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("got %v, want an error that contains %q", err, want)
+		}
+	}
+}
+
+// startSecretNode starts a cluster of one node, with a mounted handler and a service "plain" that knows no TLS.
+// Both respond with their scheme. It returns the address of the node's API.
+func startSecretNode(t *testing.T, security clusterkit.Security) string {
+	t.Helper()
+	handler := http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		w.Header().Set("Uses-Tls", strconv.FormatBool(r.TLS != nil))
+	})
+	plain := httptest.NewServer(handler)
+	t.Cleanup(plain.Close)
+	node, err := clusterkit.NewClusterKit(clusterkit.Options{
+		NodeID: "node-1", HTTPAddr: "127.0.0.1:0", DataDir: t.TempDir(), Logger: slog.New(slog.DiscardHandler),
+		Services: map[string]string{"plain": plain.Listener.Addr().String()}, Security: security,
+	})
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() { _ = node.Stop() })
+	node.Mount(handler)
+	if err := errors.Join(node.Start(), node.WaitReady(t.Context())); err != nil {
+		t.Fatal(err)
+	}
+	return node.Snapshot().Nodes[0].IP
+}
+
+func TestWithSecret_VerifiesAndAuthenticates(t *testing.T) {
+	t.Parallel()
+	secret, other := authority.NewSecret(), authority.NewSecret()
+	addr := startSecretNode(t, clusterkit.Security{
+		Secret: secret, AuthReads: true, TLS: &clusterkit.TLS{HTTP: clusterkit.HTTPSMutual},
+	})
+	for name, test := range map[string]struct {
+		options   []client.Option
+		wantError string
+	}{
+		"the secret":     {[]client.Option{client.WithSecret(secret + "\n")}, ""},
+		"a list":         {[]client.Option{client.WithSecret(other + "," + secret)}, ""},
+		"another secret": {[]client.Option{client.WithSecret(other)}, "different secret"},
+		"a wrong token":  {[]client.Option{client.WithSecret(secret), client.WithAuthToken("wrong")}, "WithAuthToken"},
+		"an empty text":  {[]client.Option{client.WithSecret("")}, "WithSecret: it is empty"},
+		"with WithTLS":   {[]client.Option{client.WithSecret(secret), client.WithTLS(&tls.Config{})}, "excludes"},
+		"nothing":        {nil, "WithSecret"},
+	} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			ctx, cancel := context.WithTimeout(t.Context(), 5*time.Second)
+			defer cancel()
+			c, err := client.New([]string{addr}, test.options...)
+			if err == nil {
+				defer c.Close()
+				_, err = c.Ready(ctx)
+			}
+			if (err == nil) != (test.wantError == "") || !strings.Contains(fmt.Sprint(err), test.wantError) {
+				t.Errorf("got %v, want the error %q", err, test.wantError)
+			}
+		})
+	}
+}
+
+func TestWithSecret_TransportReachesEachKindOfServer(t *testing.T) {
+	t.Parallel()
+	secret := authority.NewSecret()
+	addr := startSecretNode(t, clusterkit.Security{Secret: secret})
+	for service, wantTLS := range map[string]string{"": "true", "plain": "false"} {
+		c, err := client.New([]string{addr}, client.WithSecret(secret), client.WithService(service))
+		if err != nil {
+			t.Fatal(err)
+		}
+		t.Cleanup(func() { _ = c.Close() })
+		request := httptest.NewRequestWithContext(t.Context(), http.MethodGet, "http://cluster/carts", nil)
+		request.RequestURI = ""
+		response, err := c.Transport(func(*http.Request) string { return "key" }).RoundTrip(request)
+		if err != nil {
+			t.Fatalf("service %q: %v", service, err)
+		}
+		_ = response.Body.Close()
+		if got := response.Header.Get("Uses-Tls"); got != wantTLS {
+			t.Errorf("service %q: got %s with TLS %q, want TLS %s", service, response.Status, got, wantTLS)
 		}
 	}
 }

@@ -317,7 +317,7 @@ func (c *Cluster[A]) newProcess(i int, seeds []int) (*process[A], error) {
 	if tables := tablehost.Of(node).Service(); tables != nil {
 		tables.AdjustForTests(c.advancedTime, c.nextBuild())
 	}
-	return &process[A]{node: node, app: app, network: network, authToken: options.Security.AuthToken}, nil
+	return &process[A]{node: node, app: app, network: network, dataDir: options.DataDir}, nil
 }
 
 // nextBuild identifies the binary of a starting node. The first nodes share one, and each later start has its own.

@@ -1,6 +1,6 @@
 // Package gossip is ClusterKit's failure detector. It is not public API, and may change in any release.
 //
-// An application configures it with [Failover] and the GossipKeys of [Security], and learns of a failed node
+// An application configures it with [Failover] and the Secret of [Security], and learns of a failed node
 // through [ClusterKit.OnEvent].
 //
 // Suppose that node-3 of five nodes is killed. Its kernel closes its idle connections to the other

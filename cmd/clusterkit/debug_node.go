@@ -9,6 +9,7 @@ import (
 	"fmt"
 	"io"
 	"maps"
+	"net/url"
 	"slices"
 	"strings"
 	"sync"
@@ -94,24 +95,39 @@ func (n *debugNode) record(file string, content []byte, err error) {
 
 // identify learns or checks the node's ID. Another server may have inherited the address of a dead member, so an
 // address from the topology gets no token before it has passed.
-func (n *debugNode) identify(ctx context.Context) error {
-	client := n.client
-	if n.id != "" {
-		client = client.withoutToken()
-	}
-	var health struct {
-		NodeID string `json:"node_id"`
-	}
-	if err := client.getUntilDone(ctx, "health", nil, &health); err != nil {
+func (n *debugNode) identify(ctx context.Context) (err error) {
+	if n.id == "" {
+		n.id, err = n.client.getNodeID(ctx)
 		return err
 	}
-	if health.NodeID == "" {
-		return client.notAPIError(client.Addr.base.JoinPath("health"), unexpectedJSON)
+	var identity struct {
+		Match *bool `json:"match"`
 	}
-	if n.id = cmp.Or(n.id, health.NodeID); n.id != health.NodeID {
+	query := url.Values{"cluster": {n.client.clusterID}, "node": {n.id}}
+	if err := n.client.withoutToken().getUntilDone(ctx, "identity", query, &identity); err != nil {
+		return err
+	}
+	if identity.Match == nil {
+		return n.client.notAPIError(n.client.Addr.base.JoinPath("identity"), unexpectedJSON)
+	}
+	if !*identity.Match {
 		return errOtherNode
 	}
 	return nil
+}
+
+// getNodeID returns the ID of the node at --addr.
+func (a apiClient) getNodeID(ctx context.Context) (string, error) {
+	// /health withholds the ID from a client that may not read. The second path then asks for the user's credentials.
+	for _, path := range []string{"health", "health/detailed"} {
+		var health struct {
+			NodeID string `json:"node_id"`
+		}
+		if err := a.getUntilDone(ctx, path, nil, &health); err != nil || health.NodeID != "" {
+			return health.NodeID, err
+		}
+	}
+	return "", a.notAPIError(a.Addr.base.JoinPath("health"), unexpectedJSON)
 }
 
 // fetchDocument returns one of debugDocuments.

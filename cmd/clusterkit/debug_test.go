@@ -449,8 +449,9 @@ func TestDebug_SendsTheTokenOnlyToTrustedAddresses(t *testing.T) {
 		server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 			header := r.Header.Get("Authorization")
 			gotToken.CompareAndSwap(false, header != "")
-			if r.URL.Path == "/health" && tc.peerID != "" {
-				respondWithJSON(`{"node_id":"`+tc.peerID+`"}`)(w, r)
+			if (r.URL.Path == "/health" || r.URL.Path == "/identity") && tc.peerID != "" {
+				matches := r.URL.Query().Get("node") == tc.peerID
+				respondWithJSON(fmt.Sprintf(`{"node_id":%q,"match":%t}`, tc.peerID, matches))(w, r)
 				return
 			}
 			body := `{"error":{"code":"unauthorized","message":"rejected ` + header + `"}}`
@@ -477,7 +478,7 @@ func TestDebug_LeavesNoFileWhenInterrupted(t *testing.T) {
 	ctx, cancel := context.WithCancel(t.Context())
 	defer cancel()
 	interrupt := func(http.ResponseWriter, *http.Request) { cancel() }
-	peer := startFakeNode(t, map[string]http.HandlerFunc{"/health": interrupt})
+	peer := startFakeNode(t, map[string]http.HandlerFunc{"/identity": interrupt})
 	wantNoArchive(ctx, t, "unfinished", "--addr", startDebugSource(t, "", peer, "active"))
 }
 

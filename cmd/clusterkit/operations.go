@@ -202,13 +202,12 @@ func (*restartCmd) Help() string {
 // Run announces the restart of the node to the cluster.
 func (c *restartCmd) Run(e *env) error {
 	if c.Node == "" {
-		var health struct {
-			NodeID string `json:"node_id"`
-		}
-		if err := c.get(e.ctx, "health", nil, &health); err != nil {
+		ctx, cancel := context.WithTimeout(e.ctx, responseTimeout)
+		defer cancel()
+		var err error
+		if c.Node, err = c.getNodeID(ctx); err != nil {
 			return err
 		}
-		c.Node = health.NodeID
 	}
 	body := map[string]string{"ttl": c.TTL.String()}
 	return c.runWhenAllowed(e, c.waitFlags, escapePath("nodes", c.Node, "restart-intent"), body)

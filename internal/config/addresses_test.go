@@ -118,8 +118,7 @@ func TestNew_ExposedAddressesRequireSecurity(t *testing.T) {
 		{"localhost", Options{RaftAddr: "localhost:9001"}, nil},
 		{
 			"no TLS and no keys", Options{RaftAddr: "10.0.0.5:9001"}, []string{
-				"TLS is required: RaftAddr 10.0.0.5:9001", "clusterkit cert",
-				"GossipKeys are required: GossipAddr 10.0.0.5:10001", "set Security.Insecure",
+				"Secret is required: RaftAddr 10.0.0.5:9001", "clusterkit keys generate", "Security.Insecure",
 			},
 		},
 		{"host name", Options{RaftAddr: "db-1:9001"}, []string{"RaftAddr db-1:9001"}},

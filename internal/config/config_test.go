@@ -78,7 +78,7 @@ func TestNew_ErrorNamesInvalidField(t *testing.T) {
 		{func(o *Options) { o.AuthToken = strings.Repeat("x", 513) }, "Options.Security.AuthToken has 513 characters"},
 		{func(o *Options) { o.AuthToken = "0123456789abcdef\n" }, "Options.Security.AuthToken has a character"},
 		{func(o *Options) { o.AuthToken = "0123456789 abcdef" }, "Options.Security.AuthToken has a character"},
-		{func(o *Options) { o.AuthReads = true }, "Options.Security.AuthReads needs Secret, AuthToken"},
+		{func(o *Options) { o.AuthReads = true }, "Options.Security.AuthReads needs AuthToken"},
 		{func(o *Options) { o.Profile = "moon" }, "Options.Failover.Profile"},
 		{func(o *Options) { o.InitialMembers = []string{"node-1"} }, "Options.InitialMembers"},
 		{func(o *Options) { o.BootstrapExpect, o.JoinAddr = -1, "a:1" }, "Options.BootstrapExpect -1"},

@@ -30,8 +30,8 @@ func (c *Config) validateAuth(reject rejectFunc) {
 	}
 	c.validateRoles(reject)
 	if c.AuthReads && len(c.OperatorTokens()) == 0 && c.Authorize == nil && len(c.Roles) == 0 {
-		reject("Security.AuthReads needs Secret, AuthToken, Authorize or Roles: " +
-			"without one, remote clients could not read")
+		reject("Security.AuthReads needs AuthToken, Authorize, Roles, or Secret without Insecure: " +
+			"otherwise remote clients could not read")
 	}
 	for i, name := range c.HTTPNames {
 		if strings.ContainsAny(name, "*/ ") {

@@ -103,9 +103,9 @@ func TestTLS_ClusterServesAndFailsOver(t *testing.T) {
 }
 
 func testTLSClusterServesAndFailsOver(t *testing.T, c *cluster) {
-	authority := newPKI(t)
+	issuer := newPKI(t)
 	for i := range 3 {
-		c.set(i, authority.secure, func(o *clusterkit.Options) { o.Security.TLS.HTTP = clusterkit.HTTPSMutual })
+		c.set(i, issuer.secure, func(o *clusterkit.Options) { o.Security.TLS.HTTP = clusterkit.HTTPSMutual })
 	}
 	nodes := c.form(3)
 	ctx, cancel := context.WithTimeout(t.Context(), waitTimeout)
@@ -114,21 +114,18 @@ func testTLSClusterServesAndFailsOver(t *testing.T, c *cluster) {
 		t.Fatal(err)
 	}
 	url := "https://" + httpAddr(2) + "/cluster"
-	clientCert := authority.issue(certrole.Client)
-	resp, err := authority.client(c.Network(2), &clientCert).Get(url)
+	clientCert := issuer.issue(certrole.Client)
+	resp, err := issuer.client(c.Network(2), &clientCert).Get(url)
 	if err != nil {
 		t.Fatalf("a client with a certificate: %v", err)
 	}
 	_ = resp.Body.Close()
-	if resp, err := authority.client(c.Network(2), nil).Get(url); err == nil {
-		_ = resp.Body.Close()
-		t.Errorf("a client without a certificate got %s, want an error", resp.Status)
+	if status, _ := fetch(t, issuer.client(c.Network(2), nil), url, ""); status != http.StatusForbidden {
+		t.Errorf("a client without a certificate got %d, want 403", status)
 	}
-	if resp, err := newHTTPClient(c.Network(2), nil).Get("http://" + httpAddr(2) + "/cluster"); err == nil {
-		_ = resp.Body.Close()
-		if resp.StatusCode != http.StatusBadRequest { // net/http's response to plain HTTP on a TLS port
-			t.Errorf("plain HTTP got %s, want 400", resp.Status)
-		}
+	plain := newHTTPClient(c.Network(2), nil)
+	if status, _ := fetch(t, plain, "http://"+httpAddr(2)+"/cluster", ""); status != http.StatusBadRequest {
+		t.Errorf("plain HTTP got %d, want 400", status)
 	}
 	if err := nodes[0].Stop(); err != nil {
 		t.Fatal(err)
