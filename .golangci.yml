@@ -108,7 +108,11 @@ linters:
       # Timestamps for display, in directory names and in error messages.
       - linters: [forbidigo]
         text: "wall-clock:"
-        path: ^(http/status|internal/auth/certs/issue|raftstore/propose/committer|raftstore/recovery/(backup|recover)|rebalance/loop)\.go
+        path: ^(http/status|internal/auth/authority/issue|raftstore/propose/committer|raftstore/recovery/(backup|recover)|rebalance/loop)\.go
+      # The fixed dates of a certificate.
+      - linters: [forbidigo]
+        text: "wall-clock:"
+        path: ^internal/auth/secret/secret\.go
       # The Date field of an HTTP response, which net/http would take from the same clock.
       - linters: [forbidigo]
         text: "wall-clock:"

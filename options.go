@@ -313,7 +313,7 @@ type Security struct {
 	// Secret is the output of "clusterkit keys generate", and the same on all nodes. A password is refused.
 	// The node derives a certificate authority, the gossip key and the operators' token from it, and issues and renews
 	// its own certificate. Nodes then use mutual TLS, and the HTTP API requires HTTPS. The program's own handlers
-	// require it only with TLS.HTTP. Whoever holds the secret can act as an operator, and as any node.
+	// require it only with TLS.HTTP. A holder of the secret can act as an operator, and as any node.
 	//
 	// To replace it, list several, separated by commas or line breaks. The node uses the first and accepts all, so
 	// restart the nodes in turn with "OLD,NEW", then with "NEW,OLD", and then with "NEW".

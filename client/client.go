@@ -106,7 +106,7 @@ func WithService(name string) Option { return func(o *options) { o.service = nam
 // WithSecret takes the cluster's Security.Secret, in the same form. The client uses HTTPS, verifies that each server is
 // a node, and has the rights of an operator. It never sends the secret. Give it both secrets throughout a rotation.
 //
-// Whoever holds the secret can also act as a node. For a program that must not, use WithCertificates with the output of
+// A holder of the secret can also act as a node. For a program that must not, use WithCertificates with the output of
 // "clusterkit keys show ca", and WithAuthToken with the token of a role. If you add WithAuthToken to WithSecret, the
 // client has only the rights of that token.
 //

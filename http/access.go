@@ -325,5 +325,6 @@ func (a Access) metricLabel(p Permission) string {
 
 var errNotOperator = codeForbidden.errorf("operator permission required: run clusterkit on the node's machine "+
 	"as the node's OS user, or send Authorization: Bearer with the contents of %s in its DataDir; "+
-	"set Security.Secret or AuthToken on every node to allow remote operators, or Security.Insecure to allow all clients",
+	"set Security.Secret or AuthToken on every node to allow remote operators, "+
+	"or Security.Insecure to allow all clients",
 	localauth.TokenFile)

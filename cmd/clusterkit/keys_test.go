@@ -61,7 +61,8 @@ func TestSecret_GivesEachUserItsRights(t *testing.T) {
 	dir := t.TempDir()
 	certificateOf := func(role string) []string {
 		saveOutput(t, "cert", "client", role, "--role", role, "--secret-file", secretFile, "--dir", dir)
-		return []string{"--ca", ca, "--cert", filepath.Join(dir, role+".pem"), "--key", filepath.Join(dir, role+"-key.pem")}
+		prefix := filepath.Join(dir, role)
+		return []string{"--ca", ca, "--cert", prefix + ".pem", "--key", prefix + "-key.pem"}
 	}
 	addr := startSecretNode(t, clusterkit.Security{Secret: secret, Roles: []clusterkit.ClientRole{
 		{Name: "reader", Tokens: []string{readerToken}}, {Name: "on-call", Operate: true},
@@ -78,7 +79,7 @@ func TestSecret_GivesEachUserItsRights(t *testing.T) {
 		"the secret and a role":   {[]string{"--secret-file", secretFile, "--token", readerToken}, "may not operate"},
 		"another token":           {[]string{"--ca", ca, "--token-file", otherToken}, "invalid token"},
 		"another secret":          {[]string{"--secret-file", otherFile}, "does not use this secret"},
-		"a misplaced secret":      {[]string{"--secret-file", strings.TrimSpace(secret)}, "the path of a readable file"},
+		"a misplaced secret":      {[]string{"--secret-file", strings.TrimSpace(secret)}, "a readable file"},
 		"nothing":                 {nil, "set --secret-file"},
 	} {
 		code, _, stderr := runCLI(t.Context(), append([]string{"pause", "--addr", addr}, test.flags...)...)

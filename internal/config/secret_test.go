@@ -52,7 +52,8 @@ func TestNew_SecretExcludesOtherCredentials(t *testing.T) {
 		if (err == nil) != (test.want == "") || !strings.Contains(fmt.Sprint(err), test.want) {
 			t.Errorf("%s: got %v, want %q", name, err, test.want)
 		}
-		if shown := fmt.Sprint(err, c.Describe()); strings.Contains(shown, secret) || strings.Contains(shown, "hunter2") {
+		shown := fmt.Sprint(err, c.Describe())
+		if strings.Contains(shown, secret) || strings.Contains(shown, "hunter2") {
 			t.Errorf("%s: the secret is in %s", name, shown)
 		}
 	}

@@ -129,7 +129,9 @@ func (c *Config) setSecurity(reject rejectFunc) {
 		reject("Security.Secret is required: %s is not a loopback address, so other hosts could write to the Raft "+
 			"log: create a secret with `clusterkit keys generate`, and give it to every node; "+
 			"or set Security.TLS for your own certificates, or Security.Insecure on a trusted network", exposed)
-	} else if exposed := exposedOption("Gossip", c.GossipAddr, c.GossipBindAddr); len(c.GossipKeys) == 0 && exposed != "" {
+		return // A secret would also supply the gossip key.
+	}
+	if exposed := exposedOption("Gossip", c.GossipAddr, c.GossipBindAddr); len(c.GossipKeys) == 0 && exposed != "" {
 		reject("Security.GossipKeys are required: %s is not a loopback address, so other hosts could declare "+
 			"nodes dead: create a key with `clusterkit keys generate` and set Security.GossipKeys, "+
 			"or set Security.Insecure on a trusted network",

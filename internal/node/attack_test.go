@@ -344,12 +344,18 @@ func testRegisterRejectsForgedNodes(t *testing.T, c *cluster) {
 		want        string
 	}{
 		{"unknown to gossip", withCertificate(t, ca.issue(certrole.Node)), forgedNode("node-4"), "gossip does not see"},
-		{"second unknown node", withCertificate(t, ca.issue(certrole.Node)), forgedNode("node-5"), "gossip does not see"},
-		{"third unknown node", withCertificate(t, ca.issue(certrole.Node)), forgedNode("node-6"), "gossip does not see"},
+		{
+			"second unknown node", withCertificate(t, ca.issue(certrole.Node)), forgedNode("node-5"),
+			"gossip does not see",
+		},
+		{
+			"third unknown node", withCertificate(t, ca.issue(certrole.Node)), forgedNode("node-6"),
+			"gossip does not see",
+		},
 		{"NodeID in use", withCertificate(t, ca.issue(certrole.Node)), duplicate, "NodeID node-1 is in use"},
 		{
-			"NodeID not in the certificate", withCertificate(t, ca.issue(certrole.Node, "node-2")), forgedNode("node-4"),
-			"the certificate is for NodeID",
+			"NodeID not in the certificate", withCertificate(t, ca.issue(certrole.Node, "node-2")),
+			forgedNode("node-4"), "the certificate is for NodeID",
 		},
 		{"foreign address", withCertificate(t, ca.issue(certrole.Node)), foreignAddrNode, "AllowedCIDRs"},
 		{"TLS handshake failed", withCertificate(t, ca.issue(certrole.Client)), forgedNode("node-4"), "tls"},

@@ -18,6 +18,13 @@ import (
 	"github.com/skshohagmiah/clusterkit/internal/auth/certrole"
 )
 
+type request = authority.Request
+
+const (
+	nodeRole = certrole.Node
+	nodeName = "node.clusterkit"
+)
+
 // newTestCA returns a CA that is valid for one day.
 func newTestCA(t testing.TB) authority.Pair {
 	t.Helper()
@@ -29,7 +36,7 @@ func newTestCA(t testing.TB) authority.Pair {
 }
 
 // issue returns a certificate from ca. By default it is for DefaultDomain and is valid for one hour.
-func issue(t testing.TB, ca authority.Pair, r authority.Request) authority.Pair {
+func issue(t testing.TB, ca authority.Pair, r request) authority.Pair {
 	t.Helper()
 	if r.Domain == "" {
 		r.Domain = certrole.DefaultDomain
@@ -111,7 +118,7 @@ func handshake(t *testing.T, client, server *tls.Config) (clientErr, serverErr e
 // newNodeStore returns a Store that trusts ca and holds a node certificate from it.
 func newNodeStore(t *testing.T, ca authority.Pair, nodeIDs ...string) *Store {
 	t.Helper()
-	return openStore(t, writeNodeFiles(t, t.TempDir(), ca.Cert, issue(t, ca, authority.Request{Role: certrole.Node, NodeIDs: nodeIDs})))
+	return openStore(t, writeNodeFiles(t, t.TempDir(), ca.Cert, issue(t, ca, request{Role: nodeRole, NodeIDs: nodeIDs})))
 }
 
 func TestHandshake_EnforcesRoles(t *testing.T) {
@@ -130,8 +137,9 @@ func TestHandshake_EnforcesRoles(t *testing.T) {
 		c.Certificates = []tls.Certificate{pair}
 		return c
 	}
-	client := presenting(issue(t, ca, authority.Request{Role: certrole.Client}))
-	wildcard := presenting(issue(t, ca, authority.Request{Role: certrole.Client, Domain: "example.com", Hosts: []string{"*.clusterkit"}}))
+	client := presenting(issue(t, ca, request{Role: certrole.Client}))
+	wildcard := presenting(issue(t, ca,
+		request{Role: certrole.Client, Domain: "example.com", Hosts: []string{"*.clusterkit"}}))
 	anonymous := peer.ClientConfig()
 	anonymous.Certificates = nil
 	tls12 := peer.ClientConfig()
@@ -177,7 +185,7 @@ func TestHandshake_RejectsOtherDomain(t *testing.T) {
 	t.Parallel()
 	ca := newTestCA(t)
 	storeIn := func(domain string) *Store {
-		c := writeNodeFiles(t, t.TempDir(), ca.Cert, issue(t, ca, authority.Request{Role: certrole.Node, Domain: domain}))
+		c := writeNodeFiles(t, t.TempDir(), ca.Cert, issue(t, ca, request{Role: nodeRole, Domain: domain}))
 		c.Domain = domain
 		return openStore(t, c)
 	}
@@ -193,7 +201,7 @@ func TestHandshake_RejectsOtherDomain(t *testing.T) {
 func TestOpen_ExplainsInvalidFiles(t *testing.T) {
 	t.Parallel()
 	ca, foreign := newTestCA(t), newTestCA(t)
-	good := issue(t, ca, authority.Request{Role: certrole.Node})
+	good := issue(t, ca, request{Role: nodeRole})
 	for _, tc := range []struct {
 		name string
 		ca   []byte
@@ -201,19 +209,25 @@ func TestOpen_ExplainsInvalidFiles(t *testing.T) {
 		want string
 	}{
 		{"CA file is not PEM", []byte("x"), good, "ca.pem holds no certificate"},
-		{"mismatched key", ca.Cert, authority.Pair{good.Cert, issue(t, ca, authority.Request{Role: certrole.Node}).Key}, "key.pem"},
+		{
+			"mismatched key", ca.Cert, authority.Pair{Cert: good.Cert, Key: issue(t, ca, request{Role: nodeRole}).Key},
+			"key.pem",
+		},
 		{"foreign CA", foreign.Cert, good, "not valid for server and client authentication"},
 		{
 			"expired", ca.Cert,
-			issue(t, ca, authority.Request{Role: certrole.Node, ValidFrom: time.Now().Add(-2 * time.Hour), ValidFor: time.Hour}),
+			issue(t, ca, request{Role: nodeRole, ValidFrom: time.Now().Add(-2 * time.Hour), ValidFor: time.Hour}),
 			"expired",
 		},
-		{"client certificate", ca.Cert, issue(t, ca, authority.Request{Role: certrole.Client}), "not valid for server and client"},
 		{
-			"another node", ca.Cert, issue(t, ca, authority.Request{Role: certrole.Node, NodeIDs: []string{"node-2", "node-3"}}),
+			"client certificate", ca.Cert, issue(t, ca, request{Role: certrole.Client}),
+			"not valid for server and client",
+		},
+		{
+			"another node", ca.Cert, issue(t, ca, request{Role: nodeRole, NodeIDs: []string{"node-2", "node-3"}}),
 			"it is for NodeID node-2, node-3 and not for node-1",
 		},
-		{"another domain", ca.Cert, issue(t, ca, authority.Request{Role: certrole.Node, Domain: "b"}), "not node.clusterkit"},
+		{"another domain", ca.Cert, issue(t, ca, request{Role: nodeRole, Domain: "b"}), "not node.clusterkit"},
 	} {
 		_, err := Open(writeNodeFiles(t, t.TempDir(), tc.ca, tc.pair))
 		if err == nil || !strings.Contains(err.Error(), tc.want) {
@@ -231,7 +245,7 @@ func TestOpen_ExplainsInvalidFiles(t *testing.T) {
 func TestOpen_AcceptsCertificateThatIsNotValidYet(t *testing.T) {
 	t.Parallel()
 	ca := newTestCA(t)
-	early := issue(t, ca, authority.Request{Role: certrole.Node, ValidFrom: time.Now().Add(12 * time.Hour), ValidFor: time.Hour})
+	early := issue(t, ca, request{Role: nodeRole, ValidFrom: time.Now().Add(12 * time.Hour), ValidFor: time.Hour})
 	var log bytes.Buffer
 	c := writeNodeFiles(t, t.TempDir(), ca.Cert, early)
 	c.Logger = slog.New(slog.NewTextHandler(&log, nil))
@@ -250,12 +264,12 @@ func TestStore_ReloadsChangedFiles(t *testing.T) {
 	old, next := newTestCA(t), newTestCA(t)
 	dir := t.TempDir()
 	var log bytes.Buffer
-	c := writeNodeFiles(t, dir, old.Cert, issue(t, old, authority.Request{Role: certrole.Node}))
+	c := writeNodeFiles(t, dir, old.Cert, issue(t, old, request{Role: nodeRole}))
 	c.Logger = slog.New(slog.NewTextHandler(&log, nil))
 	s := openStore(t, c)
 	server := s.ServerConfig() // a listener keeps one configuration across reloads
 	peer := openStore(t, writeNodeFiles(t, t.TempDir(), append(bytes.Clone(old.Cert), next.Cert...),
-		issue(t, next, authority.Request{Role: certrole.Node})))
+		issue(t, next, request{Role: nodeRole})))
 	check := func(step string, wantOK bool) {
 		t.Helper()
 		setLastCheck(s, reloadCheckInterval)
@@ -265,7 +279,7 @@ func TestStore_ReloadsChangedFiles(t *testing.T) {
 		}
 	}
 	check("only the old CA is trusted", false)
-	writeNodeFiles(t, dir, append(bytes.Clone(old.Cert), next.Cert...), issue(t, old, authority.Request{Role: certrole.Node}))
+	writeNodeFiles(t, dir, append(bytes.Clone(old.Cert), next.Cert...), issue(t, old, request{Role: nodeRole}))
 	check("both CAs are trusted", true)
 	before := s.expiries()[0].notAfter
 	if err := os.WriteFile(c.Key, []byte("truncated key"), 0o600); err != nil {
@@ -277,7 +291,7 @@ func TestStore_ReloadsChangedFiles(t *testing.T) {
 		t.Errorf("the corrupt file was logged %d times, want 1: %s", n, log.String())
 	}
 	writeNodeFiles(t, dir, next.Cert,
-		issue(t, next, authority.Request{Role: certrole.Node, ValidFrom: time.Now(), ValidFor: 2 * time.Hour}))
+		issue(t, next, request{Role: nodeRole, ValidFrom: time.Now(), ValidFor: 2 * time.Hour}))
 	check("only the new CA is trusted", true)
 	if !s.expiries()[0].notAfter.After(before) {
 		t.Error("the certificate was not replaced")
@@ -289,10 +303,11 @@ func TestStore_RateLimitsReloads(t *testing.T) {
 	t.Parallel()
 	ca := newTestCA(t)
 	dir := t.TempDir()
-	s := openStore(t, writeNodeFiles(t, dir, ca.Cert, issue(t, ca, authority.Request{Role: certrole.Node})))
+	s := openStore(t, writeNodeFiles(t, dir, ca.Cert, issue(t, ca, request{Role: nodeRole})))
 	setLastCheck(s, -time.Hour) // in the future, so a slow test cannot trigger a reload
 	first := s.current()
-	writeNodeFiles(t, dir, ca.Cert, issue(t, ca, authority.Request{Role: certrole.Node, ValidFrom: time.Now(), ValidFor: 3 * time.Hour}))
+	writeNodeFiles(t, dir, ca.Cert,
+		issue(t, ca, request{Role: nodeRole, ValidFrom: time.Now(), ValidFor: 3 * time.Hour}))
 	// Both versions can have the same size, and some kernels give them the same time.
 	if err := os.Chtimes(filepath.Join(dir, "cert.pem"), time.Time{}, time.Now().Add(time.Hour)); err != nil {
 		t.Fatal(err)
@@ -309,19 +324,21 @@ func TestStore_RateLimitsReloads(t *testing.T) {
 func TestIssue_RejectsInvalidRequests(t *testing.T) {
 	t.Parallel()
 	ca := newTestCA(t)
-	for name, r := range map[string]authority.Request{
+	for name, r := range map[string]request{
 		"host is a role name": {
 			Role: certrole.Client, Domain: certrole.DefaultDomain, Hosts: []string{"node.clusterkit"},
 			ValidFrom: time.Now(), ValidFor: time.Hour,
 		},
-		"outlives the CA": {Role: certrole.Node, Domain: certrole.DefaultDomain, ValidFrom: time.Now(), ValidFor: 48 * time.Hour},
+		"outlives the CA": {
+			Role: nodeRole, Domain: certrole.DefaultDomain, ValidFrom: time.Now(), ValidFor: 48 * time.Hour,
+		},
 	} {
 		if _, err := ca.Issue(r); err == nil {
 			t.Errorf("%s: got a certificate, want an error", name)
 		}
 	}
-	if _, err := issue(t, ca, authority.Request{Role: certrole.Node}).Issue(authority.Request{
-		Role: certrole.Node, Domain: certrole.DefaultDomain, ValidFrom: time.Now(), ValidFor: time.Minute,
+	if _, err := issue(t, ca, request{Role: nodeRole}).Issue(request{
+		Role: nodeRole, Domain: certrole.DefaultDomain, ValidFrom: time.Now(), ValidFor: time.Minute,
 	}); err == nil {
 		t.Error("Issue with a node certificate as the CA succeeded, want an error")
 	}
@@ -333,7 +350,7 @@ func TestIssue_SupportsEveryValidNodeID(t *testing.T) {
 	for _, id := range []string{
 		"node-1", "a", "A_b.c-9", "-x-", "_", ".x", "x.", "a..b", "node", strings.Repeat("n", 64),
 	} {
-		c := writeNodeFiles(t, t.TempDir(), ca.Cert, issue(t, ca, authority.Request{Role: certrole.Node, NodeIDs: []string{id}}))
+		c := writeNodeFiles(t, t.TempDir(), ca.Cert, issue(t, ca, request{Role: nodeRole, NodeIDs: []string{id}}))
 		c.NodeID = id
 		s := openStore(t, c)
 		if ids := s.NodeIDs(s.current().cert.Leaf); len(ids) != 1 || ids[0] != id {

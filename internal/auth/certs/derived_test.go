@@ -62,7 +62,8 @@ func TestDerived_OnlyNeighboringStepsOfARotationConnect(t *testing.T) {
 			clientErr, serverErr := handshake(t, client.ClientConfig(), server.ServerConfig())
 			wantSuccess := max(i-j, j-i) <= 1
 			if (serverErr == nil) != wantSuccess || IsDistrust(clientErr) == wantSuccess {
-				t.Errorf("step %d dials step %d: got %v and %v, want success: %t", i, j, clientErr, serverErr, wantSuccess)
+				t.Errorf("step %d dials step %d: got %v and %v, want success: %t",
+					i, j, clientErr, serverErr, wantSuccess)
 			}
 		}
 	}
@@ -128,7 +129,7 @@ func TestDerived_ExpiryEndsOnlyTheConnectionsOfClients(t *testing.T) {
 			if err != nil {
 				t.Fatal(err)
 			}
-			pair := issue(t, ca, authority.Request{Role: role, ValidFrom: time.Now(), ValidFor: time.Minute})
+			pair := issue(t, ca, request{Role: role, ValidFrom: time.Now(), ValidFor: time.Minute})
 			cert, err := tls.X509KeyPair(pair.Cert, pair.Key)
 			if err != nil {
 				t.Fatal(err)

@@ -56,7 +56,9 @@ func TestRun_WarnsBeforeExpiry(t *testing.T) {
 			t.Fatal(err)
 		}
 		renew := func(lifetime time.Duration) {
-			p, err := ca.Issue(authority.Request{Role: certrole.Node, Domain: certrole.DefaultDomain, ValidFrom: time.Now(), ValidFor: lifetime})
+			p, err := ca.Issue(request{
+				Role: nodeRole, Domain: certrole.DefaultDomain, ValidFrom: time.Now(), ValidFor: lifetime,
+			})
 			if err != nil {
 				t.Fatal(err)
 			}
@@ -72,7 +74,8 @@ func TestRun_WarnsBeforeExpiry(t *testing.T) {
 		renew(90 * day)
 		var log logBuffer
 		s, err := Open(Config{
-			CA: pathOf("ca.pem"), Cert: pathOf("node.pem"), Key: pathOf("key.pem"), Domain: certrole.DefaultDomain, NodeID: "n",
+			CA: pathOf("ca.pem"), Cert: pathOf("node.pem"), Key: pathOf("key.pem"),
+			Domain: certrole.DefaultDomain, NodeID: "n",
 			Logger: slog.New(slog.NewTextHandler(&log, nil)),
 		})
 		if err != nil {

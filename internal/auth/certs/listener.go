@@ -194,7 +194,8 @@ func ConnectionState(r *http.Request) *tls.ConnectionState {
 // RequestHasRole reports whether the client that sent r presented a certificate with the given role.
 func (s *Store) RequestHasRole(r *http.Request, role certrole.Role) bool {
 	state := ConnectionState(r)
-	return state != nil && len(state.PeerCertificates) > 0 && certrole.Has(state.PeerCertificates[0], role, s.config.Domain)
+	return state != nil && len(state.PeerCertificates) > 0 &&
+		certrole.Has(state.PeerCertificates[0], role, s.config.Domain)
 }
 
 // Identify returns the identity in the certificate of the client that sent r, or false if it presented none.

@@ -9,7 +9,6 @@ import (
 	"testing"
 	"time"
 
-	"github.com/skshohagmiah/clusterkit/internal/auth/authority"
 	"github.com/skshohagmiah/clusterkit/internal/auth/certrole"
 	"github.com/skshohagmiah/clusterkit/internal/transport/connlimit"
 )
@@ -23,7 +22,7 @@ func TestListener_ExemptsOnlyNodesFromConnectionLimit(t *testing.T) {
 		}
 	}
 	ca := newTestCA(t)
-	store := openStore(t, writeNodeFiles(t, t.TempDir(), ca.Cert, issue(t, ca, authority.Request{Role: certrole.Node})))
+	store := openStore(t, writeNodeFiles(t, t.TempDir(), ca.Cert, issue(t, ca, request{Role: nodeRole})))
 	roots := x509.NewCertPool()
 	roots.AppendCertsFromPEM(ca.Cert)
 	raw, err := net.Listen("tcp", "127.0.0.1:0")
@@ -34,14 +33,14 @@ func TestListener_ExemptsOnlyNodesFromConnectionLimit(t *testing.T) {
 	defer writers.Wait()
 
 	for role, wantLimited := range map[certrole.Role]bool{certrole.Client: true, certrole.Node: false} {
-		pair := issue(t, ca, authority.Request{Role: role})
+		pair := issue(t, ca, request{Role: role})
 		cert, err := tls.X509KeyPair(pair.Cert, pair.Key)
 		must(err)
 		out, err := net.Dial("tcp", raw.Addr().String())
 		must(err)
 		defer func() { _ = out.Close() }()
 		config := &tls.Config{
-			RootCAs: roots, ServerName: certrole.Node.Name(certrole.DefaultDomain), Certificates: []tls.Certificate{cert},
+			RootCAs: roots, ServerName: nodeName, Certificates: []tls.Certificate{cert},
 		}
 		writers.Go(func() { _, _ = tls.Client(out, config).Write([]byte("G")) })
 		in, err := l.Accept()

@@ -62,7 +62,8 @@ func (s *Store) Watch(conn *tls.Conn, raw net.Conn) net.Conn {
 
 // watchTrust checks the peer's certificate periodically until the connection is closed.
 func (c *tlsConn) watchTrust(store *Store) {
-	if peer := c.ConnectionState().PeerCertificates; store.isDerived() && certrole.Has(peer[0], certrole.Node, store.config.Domain) {
+	peer := c.ConnectionState().PeerCertificates[0]
+	if store.isDerived() && certrole.Has(peer, certrole.Node, store.config.Domain) {
 		return // That node renews its certificate, and the trusted secrets change only with a restart.
 	}
 	// The last successful verification holds until the roots change or validUntil passes.

@@ -17,14 +17,14 @@ import (
 func TestListener_ClosesConnectionWhenCAIsRemoved(t *testing.T) {
 	t.Parallel()
 	dir, old, next := t.TempDir(), newTestCA(t), newTestCA(t)
-	store := openStore(t, writeNodeFiles(t, dir, old.Cert, issue(t, old, authority.Request{Role: certrole.Node})))
+	store := openStore(t, writeNodeFiles(t, dir, old.Cert, issue(t, old, request{Role: nodeRole})))
 	raw, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
 		t.Fatal(err)
 	}
 	l := store.Listener(raw, false, true)
 	defer func() { _ = l.Close() }()
-	pair := issue(t, old, authority.Request{Role: certrole.Client})
+	pair := issue(t, old, request{Role: certrole.Client})
 	clientCert, err := tls.X509KeyPair(pair.Cert, pair.Key)
 	if err != nil {
 		t.Fatal(err)
@@ -42,7 +42,7 @@ func TestListener_ClosesConnectionWhenCAIsRemoved(t *testing.T) {
 		}
 	}()
 	c, err := tls.Dial("tcp", raw.Addr().String(),
-		&tls.Config{RootCAs: roots, ServerName: certrole.Node.Name(certrole.DefaultDomain), Certificates: []tls.Certificate{clientCert}})
+		&tls.Config{RootCAs: roots, ServerName: nodeName, Certificates: []tls.Certificate{clientCert}})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -57,14 +57,15 @@ func TestListener_ClosesConnectionWhenCAIsRemoved(t *testing.T) {
 	if err := sendByte(); err != nil {
 		t.Fatal(err)
 	}
-	writeNodeFiles(t, dir, append(append([]byte(nil), old.Cert...), next.Cert...), issue(t, next, authority.Request{Role: certrole.Node}))
+	writeNodeFiles(t, dir, append(append([]byte(nil), old.Cert...), next.Cert...),
+		issue(t, next, request{Role: nodeRole}))
 	store.reloadIfOutdated()
 	for start := time.Now(); time.Since(start) < trustCheckInterval+time.Second; time.Sleep(trustCheckInterval / 10) {
 		if err := sendByte(); err != nil {
 			t.Fatalf("while both CAs are trusted: %v", err)
 		}
 	}
-	writeNodeFiles(t, dir, next.Cert, issue(t, next, authority.Request{Role: certrole.Node}))
+	writeNodeFiles(t, dir, next.Cert, issue(t, next, request{Role: nodeRole}))
 	if err := <-serverReads; err == nil { // the client is idle
 		t.Error("a read from the untrusted client succeeded")
 	}
@@ -92,7 +93,9 @@ func TestTrustedUntil_ReturnsEarliestExpiry(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		pair, err := ca.Issue(authority.Request{Role: certrole.Node, Domain: certrole.DefaultDomain, ValidFrom: start, ValidFor: tc.certLifetime})
+		pair, err := ca.Issue(request{
+			Role: nodeRole, Domain: certrole.DefaultDomain, ValidFrom: start, ValidFor: tc.certLifetime,
+		})
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -121,10 +124,10 @@ func (l pipeListener) Accept() (net.Conn, error) { return l.conn, nil }
 func TestListener_GrantsNoAccessAfterExpiry(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		ca := newTestCA(t)
-		store := openStore(t, writeNodeFiles(t, t.TempDir(), ca.Cert, issue(t, ca, authority.Request{Role: certrole.Node})))
+		store := openStore(t, writeNodeFiles(t, t.TempDir(), ca.Cert, issue(t, ca, request{Role: nodeRole})))
 		const lifetime = 61 * time.Second
 		expiry := time.Now().Add(lifetime)
-		pair := issue(t, ca, authority.Request{Role: certrole.Client, ValidFrom: time.Now(), ValidFor: lifetime})
+		pair := issue(t, ca, request{Role: certrole.Client, ValidFrom: time.Now(), ValidFor: lifetime})
 		cert, err := tls.X509KeyPair(pair.Cert, pair.Key)
 		if err != nil {
 			t.Fatal(err)

@@ -65,7 +65,7 @@ func (j *Joiner) RequestSeeds(
 }
 
 // distrustError explains that this node and the one at addr do not trust each other. It is no reason to stop trying,
-// because a stranger may have taken over that address.
+// because a node of another cluster may have taken over that address.
 func (j *Joiner) distrustError(addr string, cause error) error {
 	if len(j.config.Secrets) > 0 {
 		return fmt.Errorf("%w: the node at %s has a different secret: give all nodes the same Security.Secret, and "+

@@ -63,7 +63,8 @@ func testRollingRestartRotatesCertificates(t *testing.T, c *cluster) {
 		rollingRestart(t, c, step.what, func(o *clusterkit.Options) {
 			o.Security.TLS, o.Security.Insecure, o.Security.GossipKeys = nil, step.insecure, nil
 			if p := step.issuer; p != nil {
-				o.Security.TLS, o.Security.GossipKeys = p.files(p.issue(certrole.Node, o.NodeID)), [][]byte{gossipKey(1)}
+				o.Security.TLS = p.files(p.issue(certrole.Node, o.NodeID))
+				o.Security.GossipKeys = [][]byte{gossipKey(1)}
 				if err := os.WriteFile(o.Security.TLS.CA, step.trusted, 0o600); err != nil {
 					t.Fatal(err)
 				}

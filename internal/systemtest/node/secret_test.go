@@ -78,11 +78,12 @@ func TestSecret_NodeWithAnotherSaysSo(t *testing.T) {
 						i = 0 // It has no JoinAddr, and knows its peers only from its DataDir.
 						_ = c.Stop(i)
 					}
-					stranger := c.start(i, test.credentials)
+					outsider := c.start(i, test.credentials)
 					awaitCondition(t, "the explanation", func() bool {
-						return strings.Contains(failedChecks(stranger), test.want)
+						return strings.Contains(failedChecks(outsider), test.want)
 					})
-					if checks := failedChecks(stranger); strings.Contains(checks, right) || strings.Contains(checks, wrong) {
+					checks := failedChecks(outsider)
+					if strings.Contains(checks, right) || strings.Contains(checks, wrong) {
 						t.Errorf("the error has a secret: %s", checks)
 					}
 					_ = c.Stop(i)
@@ -97,9 +98,9 @@ func TestSecret_NodeWithoutOneIsToldToSetIt(t *testing.T) {
 	runWithFixedAddresses(t, func(t *testing.T, c *cluster) {
 		c.set(0, withSecret(authority.NewSecret()))
 		c.form(1)
-		stranger := c.add()
+		outsider := c.add()
 		awaitCondition(t, "the explanation", func() bool {
-			return strings.Contains(failedChecks(stranger), "the same Security.Secret")
+			return strings.Contains(failedChecks(outsider), "the same Security.Secret")
 		})
 	})
 }
@@ -123,8 +124,8 @@ func TestProbes_TellARefusedClientOnlyTheStatus(t *testing.T) {
 		token  string
 	}{
 		{"http", nil, ""}, {"http", nil, secrets[0].Token()},
-		{"https", anonymous, ""}, {"https", anonymous, "a-token-that-is-wrong"}, {"https", anonymous, secrets[0].Token()},
-		{"https", operator, ""},
+		{"https", anonymous, ""}, {"https", anonymous, "a-token-that-is-wrong"},
+		{"https", anonymous, secrets[0].Token()}, {"https", operator, ""},
 	}
 	for _, test := range []struct {
 		level     clusterkit.HTTPSecurity
@@ -158,8 +159,9 @@ func TestProbes_TellARefusedClientOnlyTheStatus(t *testing.T) {
 						t.Errorf("client %d: got the statuses %s, want %s", i, got, test.want[i])
 					}
 					for path, bare := range map[string]string{"/health": `{"status":"ok"}`, "/ready/": `{"ready":true}`} {
-						if status, body := get(path); status != http.StatusOK || (body == bare) == (api == http.StatusOK) {
-							t.Errorf("client %d, which the API answers with %d: %s got %d %s", i, api, path, status, body)
+						status, body := get(path)
+						if status != http.StatusOK || (body == bare) == (api == http.StatusOK) {
+							t.Errorf("client %d with %d from the API: %s got %d %s", i, api, path, status, body)
 						}
 					}
 				}
