@@ -118,7 +118,8 @@ func handshake(t *testing.T, client, server *tls.Config) (clientErr, serverErr e
 // newNodeStore returns a Store that trusts ca and holds a node certificate from it.
 func newNodeStore(t *testing.T, ca authority.Pair, nodeIDs ...string) *Store {
 	t.Helper()
-	return openStore(t, writeNodeFiles(t, t.TempDir(), ca.Cert, issue(t, ca, request{Role: nodeRole, NodeIDs: nodeIDs})))
+	pair := issue(t, ca, request{Role: nodeRole, NodeIDs: nodeIDs})
+	return openStore(t, writeNodeFiles(t, t.TempDir(), ca.Cert, pair))
 }
 
 func TestHandshake_EnforcesRoles(t *testing.T) {

@@ -4,6 +4,7 @@ import (
 	"crypto/tls"
 	"crypto/x509"
 	"crypto/x509/pkix"
+	"errors"
 	"fmt"
 	"net"
 	"strings"
@@ -31,11 +32,11 @@ func (s *Store) derive() (*credentials, error) {
 	for _, trusted := range s.authorities {
 		creds.roots.AddCert(trusted.Certificate)
 	}
-	now := time.Now()
+	now, roleName := time.Now(), certrole.Node.Name(s.config.Domain)
 	issue := func(ips []net.IP, names ...string) (tls.Certificate, error) {
 		return s.authorities[0].Issue(&x509.Certificate{
 			Subject:  pkix.Name{CommonName: "ClusterKit node " + s.config.NodeID},
-			DNSNames: append(names, certrole.Node.Name(s.config.Domain)), IPAddresses: ips,
+			DNSNames: append(names, roleName), IPAddresses: ips,
 			NotBefore: now.Add(-derivedValidity), NotAfter: now.Add(derivedValidity),
 			KeyUsage:    x509.KeyUsageDigitalSignature,
 			ExtKeyUsage: []x509.ExtKeyUsage{x509.ExtKeyUsageServerAuth, x509.ExtKeyUsageClientAuth},
@@ -50,11 +51,12 @@ func (s *Store) derive() (*credentials, error) {
 			creds.byHost[name] = cert
 		}
 	}
-	var err error
-	if creds.byHost[""], err = issue(ips); err == nil {
-		creds.cert, err = issue(nil)
-	}
-	if err != nil {
+	var errs [3]error
+	creds.byHost[""], errs[0] = issue(ips)
+	creds.byHost[roleName], errs[1] = issue(nil)
+	// The ID lets peers tell this node from others behind one proxy. It may be no valid host name, so clients get none.
+	creds.cert, errs[2] = issue(nil, s.config.NodeID+"."+roleName)
+	if err := errors.Join(errs[:]...); err != nil {
 		return nil, fmt.Errorf("certs: issue a certificate from the secret: %w", err)
 	}
 	return creds, nil

@@ -7,6 +7,7 @@ import (
 	"io"
 	"log/slog"
 	"net"
+	"slices"
 	"strings"
 	"sync"
 	"testing"
@@ -17,6 +18,9 @@ import (
 	"github.com/skshohagmiah/clusterkit/internal/auth/secret"
 	"github.com/skshohagmiah/clusterkit/internal/testutil/bubble"
 )
+
+// oddNodeID is valid as a NodeID, but not as a host name.
+const oddNodeID = "App_0..a."
 
 func parseSecrets(t *testing.T, texts ...string) []secret.Secret {
 	t.Helper()
@@ -30,7 +34,7 @@ func parseSecrets(t *testing.T, texts ...string) []secret.Secret {
 func openDerived(t *testing.T, secrets []secret.Secret, hosts ...string) *Store {
 	t.Helper()
 	return openStore(t, Config{
-		Secrets: secrets, Hosts: hosts, Domain: certrole.DefaultDomain, NodeID: "app_0.a",
+		Secrets: secrets, Hosts: hosts, Domain: certrole.DefaultDomain, NodeID: oddNodeID,
 		Logger: slog.New(slog.DiscardHandler),
 	})
 }
@@ -69,6 +73,14 @@ func TestDerived_OnlyNeighboringStepsOfARotationConnect(t *testing.T) {
 	}
 }
 
+func TestDerived_NodeDialsUnderItsID(t *testing.T) {
+	t.Parallel()
+	store := openDerived(t, parseSecrets(t, authority.NewSecret()))
+	if ids := store.NodeIDs(store.ClientConfig().Certificates[0].Leaf); !slices.Equal(ids, []string{oddNodeID}) {
+		t.Errorf("got the IDs %q, want only %q", ids, oddNodeID)
+	}
+}
+
 func TestDerived_ExportedAuthorityIsValidOnlyForItsHosts(t *testing.T) {
 	t.Parallel()
 	secrets := parseSecrets(t, authority.NewSecret())
@@ -104,7 +116,7 @@ func TestDerived_ToleratesSkewAndNeverExpires(t *testing.T) {
 		store, roots := openDerived(t, secrets), exportedRoots(t, secrets[0])
 		for _, idle := range []time.Duration{0, day, 2 * day, 100 * 365 * day} {
 			time.Sleep(idle)
-			leaf := []*x509.Certificate{store.current().cert.Leaf}
+			leaf := []*x509.Certificate{store.current().byHost[nodeName].Leaf}
 			for skew, want := range map[time.Duration]bool{-88 * day: true, 0: true, 88 * day: true, 91 * day: false} {
 				_, err := verifyChains(leaf, roots, x509.ExtKeyUsageServerAuth, time.Now().Add(skew))
 				if (err == nil) != want {
