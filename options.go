@@ -173,8 +173,10 @@ type Options struct {
 
 // Config holds the parameters with which a cluster is bootstrapped. A zero field selects its default.
 type Config struct {
-	// ClusterName is the display name of the cluster. The cluster refuses a node that sets a
-	// different name. Default: "clusterkit-cluster".
+	// ClusterName tells clusters apart, such as "production" and "staging". It never changes, and each
+	// DataDir keeps it. A node that sets a different name fails with ErrRefused. A copy of production's
+	// DataDir therefore cannot start as "staging" and contact production. A node that sets no name
+	// accepts any. Default: "clusterkit-cluster".
 	ClusterName string
 	// PartitionCount is the number of partitions, from 1 to 65,536. Admin.SplitPartitions
 	// doubles it. Default: 16.

@@ -31,7 +31,7 @@ func wantIncompatible(t *testing.T, err error) {
 func TestReadIdentity_RefusesNewerClusterVersionUnchanged(t *testing.T) {
 	t.Parallel()
 	path := filepath.Join(t.TempDir(), identityFile)
-	content := fmt.Sprintf(`{"format":11,"cluster_version":%d,"field_of_that_version":true}`, futureVersion)
+	content := fmt.Sprintf(`{"format":12,"cluster_version":%d,"field_of_that_version":true}`, futureVersion)
 	if err := os.WriteFile(path, []byte(content), 0o600); err != nil {
 		t.Fatal(err)
 	}

@@ -312,7 +312,7 @@ func TestPreamble_RejectsOtherCluster(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		if err := errors.Join(id.SetClusterID("c-9"), id.Close()); err != nil {
+		if err := errors.Join(id.SetCluster("c-9", "test"), id.Close()); err != nil {
 			t.Fatal(err)
 		}
 		m.start()

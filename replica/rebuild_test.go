@@ -175,6 +175,10 @@ func TestStart_RebuildsAStoreThatCannotBeOpened(t *testing.T) {
 				if n.UUID != uuid || n.DamageFound != 6 || n.DamageRepaired != 6 {
 					l.T.Errorf("got %+v, want the old identity and 6 repairs", n)
 				}
+				identity, err := os.ReadFile(filepath.Join(l.Dir(3), "identity.json"))
+				if err != nil || !strings.Contains(string(identity), `"cluster_name": "lab"`) {
+					l.T.Errorf("got the identity %s, %v; want the cluster's name in it", identity, err)
+				}
 				if len(l.Logged("cannot be opened", storeFaults[fault].named)) == 0 {
 					l.T.Error("the log does not name the file")
 				}

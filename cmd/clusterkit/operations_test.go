@@ -139,7 +139,7 @@ func TestCommands_AdministerRealCluster(t *testing.T) {
 	}
 }
 
-// A backup includes replicated tables, and restore rejects a truncated file.
+// A backup includes replicated tables, and fits a cluster of another name. Restore rejects a truncated file.
 func TestBackup_RestoresTables(t *testing.T) {
 	t.Parallel()
 	var tables []*replica.Table[string]
@@ -163,7 +163,7 @@ func TestBackup_RestoresTables(t *testing.T) {
 		t.Fatalf("got exit %d, stderr %q; want success", code, stderr)
 	}
 	file := filepath.Join(t.TempDir(), "backup")
-	config := &clusterkit.Config{PartitionCount: 3}
+	config := &clusterkit.Config{ClusterName: "staging", PartitionCount: 3}
 	target := startNode(t, clusterkit.Options{NodeID: "node-1", Config: config}, openTable)
 	lines := strings.Split(strings.TrimSpace(fullBackup), "\n")
 	withoutLastChunk := strings.Join(lines[:len(lines)-1], "\n")
@@ -183,6 +183,9 @@ func TestBackup_RestoresTables(t *testing.T) {
 		if got, err := tables[1].Get(t.Context(), key); got != value+key || err != nil {
 			t.Errorf("Get(%.20s) = %.40q, %v; want the original value", key, got, err)
 		}
+	}
+	if name := target.Snapshot().Config.ClusterName; name != "staging" {
+		t.Errorf("the restore has renamed the cluster to %q", name)
 	}
 }
 

@@ -31,7 +31,6 @@ func (c *Config) IgnoredOptions(t *topology.Topology, leader Leader) []IgnoredOp
 	const fixed = "it is fixed when the cluster is bootstrapped"
 	var list []IgnoredOption
 	want := c.Requested
-	addIfIgnored(&list, "Config.ClusterName", want.ClusterName, t.Config.ClusterName, fixed)
 	addIfIgnored(&list, "Config.PartitionCount", want.PartitionCount, t.Config.PartitionCount,
 		"it applies only at bootstrap; clusterkit split doubles the count")
 	addIfIgnored(&list, "Config.ReplicationFactor", want.ReplicationFactor, t.Config.ReplicationFactor,

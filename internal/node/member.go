@@ -93,11 +93,12 @@ const defaultHash = "xxhash64"
 
 // bootstrap creates the cluster unless the Raft log already has state. It retries failures,
 // because on a slow disk the node may need a long time to elect itself.
-func (m *member) bootstrap(ctx context.Context, clusterID string) error {
+func (m *member) bootstrap(ctx context.Context, identity *raftstore.Identity) error {
 	cmd := fsm.Bootstrap{
-		ClusterID: clusterID, Config: m.config.Cluster, Hash: cmp.Or(m.config.Hash, defaultHash),
+		ClusterID: identity.ClusterID(), Config: m.config.Cluster, Hash: cmp.Or(m.config.Hash, defaultHash),
 		ClusterVersion: m.record.MaxClusterVersion, TokensAt: time.Now().UnixMilli(),
 	}
+	cmd.Config.ClusterName = identity.ClusterName()
 	cmd.Config.Buckets = cmp.Or(cmd.Config.Buckets, fsm.DefaultBuckets(cmd.Config.PartitionCount))
 	for failures := 1; ; failures++ {
 		err := m.store.Bootstrap(ctx, cmd)

@@ -128,10 +128,25 @@ func (n *Node) loadIdentity() error {
 	if reason := identity.LeaveReason(); reason != "" {
 		return errors.Join(fmt.Errorf("%w, and cannot rejoin: %s", ErrLeft, reason), identity.Close())
 	}
+	if err := n.checkClusterName(identity.ClusterName()); err != nil {
+		return errors.Join(err, identity.Close())
+	}
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	n.identity = identity
 	return nil
+}
+
+// checkClusterName refuses a DataDir that has stored another name than the options set. Suppose that the volumes of
+// production are copied for staging. The copies hold production's addresses and identities, so they must never dial.
+func (n *Node) checkClusterName(stored string) error {
+	requested := n.config.Requested.ClusterName
+	if stored == "" || requested == "" || requested == stored {
+		return nil
+	}
+	return fmt.Errorf("%w: DataDir %s belongs to the cluster %q, but Config.ClusterName is %q: to copy a cluster, "+
+		"restore its backup into a new one with empty DataDirs; to move it, keep the name %[3]q, and start only once "+
+		"the original is gone", join.ErrRefused, n.config.DataDir, stored, requested)
 }
 
 // joinCluster makes one attempt to find the cluster and start the member.

@@ -37,7 +37,9 @@ import (
 func (n *Node) startMember(j *join.Joiner, target join.Target) error {
 	n.identity.ExpectCluster(target.ClusterID)
 	if target.Bootstrap {
-		if err := n.identity.SetClusterID(target.ClusterID); err != nil {
+		// A node that has crashed during its bootstrap keeps the name that it has stored.
+		name := cmp.Or(n.identity.ClusterName(), n.config.Cluster.ClusterName)
+		if err := n.identity.SetCluster(target.ClusterID, name); err != nil {
 			return fmt.Errorf("clusterkit: %w", err)
 		}
 	}
@@ -60,7 +62,7 @@ func (n *Node) startMember(j *join.Joiner, target join.Target) error {
 	n.member.Store(m)
 	n.startMemberTasks(m)
 	if target.Bootstrap {
-		n.startTask("bootstrap", func(ctx context.Context) error { return m.bootstrap(ctx, target.ClusterID) })
+		n.startTask("bootstrap", func(ctx context.Context) error { return m.bootstrap(ctx, n.identity) })
 		n.startTask("second cluster", func(ctx context.Context) error {
 			return j.WatchForSplitBrain(ctx, m.port, m.topology)
 		})

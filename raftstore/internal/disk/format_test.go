@@ -20,14 +20,14 @@ func TestIdentity_MatchesTheGoldenFile(t *testing.T) {
 	err = identity.update(func(record *identityRecord) {
 		*record = identityRecord{
 			Format: identityFormat, UUID: "6f1c2a8e-0d3b-4f57-9c1e-2b7a5d9e4c10", NodeID: "node-7", ClusterID: "c-1",
-			Incarnation: 41, Partitions: 16, ClusterVersion: 10,
+			ClusterName: "shop", Incarnation: 41, Partitions: 16, ClusterVersion: 10,
 		}
 	})
 	content, readErr := os.ReadFile(identity.path("identity.json"))
 	if err := errors.Join(err, readErr, identity.Close()); err != nil {
 		t.Fatal(err)
 	}
-	golden.Format(t, "testdata/identity-11.json", content)
+	golden.Format(t, "testdata/identity-12.json", content)
 }
 
 func sampleConfiguration() raft.Configuration {

@@ -48,15 +48,15 @@ func FuzzChecksum(f *testing.F) {
 // FuzzIdentity checks that beginRun either returns a valid identity whose incarnation increments, or
 // returns an error that names the DataDir and leaves the file unchanged.
 func FuzzIdentity(f *testing.F) {
-	f.Add([]byte(`{"format":11,"uuid":"u","node_id":"node-1","cluster_id":"c","incarnation":7,"has_log":false}`))
-	f.Add([]byte(`{"format":11,"uuid":"u","node_id":"node-1","incarnation":7,"has_log":true}`))
-	f.Add([]byte(`{"format":11,"uuid":"u","node_id":"node-1"}`))
-	f.Add([]byte(`{"format":11,"uuid":"u","node_id":"node-2"}`))
-	f.Add([]byte(`{"format":11,"uuid":"u\u0000/","node_id":"node-1"}`))
-	f.Add([]byte(`{"format":11,"uuid":"u","node_id":"node-1","incarnation":18446744073709551615}`))
+	f.Add([]byte(`{"format":12,"uuid":"u","node_id":"node-1","cluster_id":"c","cluster_name":"n","incarnation":7}`))
+	f.Add([]byte(`{"format":12,"uuid":"u","node_id":"node-1","incarnation":7,"has_log":true}`))
+	f.Add([]byte(`{"format":12,"uuid":"u","node_id":"node-1"}`))
+	f.Add([]byte(`{"format":12,"uuid":"u","node_id":"node-2"}`))
+	f.Add([]byte(`{"format":12,"uuid":"u\u0000/","node_id":"node-1"}`))
+	f.Add([]byte(`{"format":12,"uuid":"u","node_id":"node-1","incarnation":18446744073709551615}`))
 	f.Add([]byte(`{}`))
 	f.Add([]byte(``))
-	f.Add([]byte(`{"format":11}{"format":11}`))
+	f.Add([]byte(`{"format":12}{"format":12}`))
 	dir := fuzz.Dir(f)
 	path := filepath.Join(dir, IdentityFile)
 	f.Fuzz(func(t *testing.T, b []byte) {

@@ -31,7 +31,7 @@ const (
 )
 
 const (
-	identityFormat = 11 // Only unreleased builds wrote formats 1 to 10.
+	identityFormat = 12 // Only unreleased builds wrote formats 1 to 11.
 	lockFile       = "lock"
 )
 
@@ -54,6 +54,7 @@ type identityRecord struct {
 	UUID        string `json:"uuid"`
 	NodeID      string `json:"node_id"`
 	ClusterID   string `json:"cluster_id,omitempty"`
+	ClusterName string `json:"cluster_name,omitempty"`
 	Incarnation uint64 `json:"incarnation"`
 	// HasLog is set once the Raft log has been created. From then on, a missing or empty log means data loss
 	// and not a first start.
@@ -74,8 +75,8 @@ type identityRecord struct {
 // computeChecksum returns the hexadecimal CRC-32C of the record. It covers all fields except Left and
 // Checksum.
 func (record identityRecord) computeChecksum() string {
-	b := fmt.Appendf(nil, "%d %q %q %q %d %t %d %d", record.Format, record.UUID, record.NodeID, record.ClusterID,
-		record.Incarnation, record.HasLog, record.Partitions, record.ClusterVersion)
+	b := fmt.Appendf(nil, "%d %q %q %q %q %d %t %d %d", record.Format, record.UUID, record.NodeID, record.ClusterID,
+		record.ClusterName, record.Incarnation, record.HasLog, record.Partitions, record.ClusterVersion)
 	if record.StoreGeneration != 0 {
 		b = fmt.Appendf(b, " %d", record.StoreGeneration)
 	}
@@ -299,15 +300,18 @@ func (i *Identity) ClusterID() string {
 // received the cluster's log.
 func (i *Identity) ExpectCluster(clusterID string) { i.expectedClusterID.Store(clusterID) }
 
-// SetClusterID durably binds the DataDir to a cluster. Setting the same ID again does nothing. Setting a
-// different ID returns an error.
-func (i *Identity) SetClusterID(id string) error {
+// ClusterName returns the name of the cluster that the DataDir is bound to, or "" if it is not bound.
+func (i *Identity) ClusterName() string { return i.record.Load().ClusterName }
+
+// SetCluster durably binds the DataDir to a cluster. It stores the ID and the name in one write, so that a crash cannot
+// leave only the ID. It returns an error if the DataDir is bound to a different ID.
+func (i *Identity) SetCluster(id, name string) error {
 	if bound := i.record.Load().ClusterID; bound != "" && bound != id {
 		return fmt.Errorf("raftstore: DataDir %s belongs to cluster %s, not %s: point the node at its own cluster, "+
 			"or wipe the whole DataDir to join the other as a new node",
 			i.dir, bound, id)
 	}
-	return i.update(func(record *identityRecord) { record.ClusterID = id })
+	return i.update(func(record *identityRecord) { record.ClusterID, record.ClusterName = id, name })
 }
 
 // Partitions returns the count stored by SetPartitions, or 0 if there is none.

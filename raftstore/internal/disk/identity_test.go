@@ -96,16 +96,16 @@ func TestReadIdentity_RejectsInvalidDataDir(t *testing.T) {
 	t.Run("damaged", func(t *testing.T) {
 		t.Parallel()
 		dir := dirWithIdentity(t)
-		write(t, dir, IdentityFile, `{"format":11,"uu`)
+		write(t, dir, IdentityFile, `{"format":12,"uu`)
 		_, err := loadAndClose(t, dir, "node-1")
 		wantError(t, err, IdentityFile, "damaged", "wipe")
 	})
 	t.Run("newer format", func(t *testing.T) {
 		t.Parallel()
 		dir := dirWithIdentity(t)
-		write(t, dir, IdentityFile, `{"format":12,"uuid":"u","node_id":"node-1"}`)
+		write(t, dir, IdentityFile, `{"format":13,"uuid":"u","node_id":"node-1"}`)
 		_, err := loadAndClose(t, dir, "node-1")
-		wantError(t, err, "format 12", "supports 11", "newer release")
+		wantError(t, err, "format 13", "supports 12", "newer release")
 	})
 	t.Run("log without identity", func(t *testing.T) {
 		t.Parallel()
@@ -156,7 +156,7 @@ func TestIdentity_BindsToOneCluster(t *testing.T) {
 		t.Fatalf("got cluster ID %q, %v; want the unverified ID not to be stored", id.ClusterID(), err)
 	}
 	for range 2 {
-		if err := id.SetClusterID("c-1"); err != nil {
+		if err := id.SetCluster("c-1", "shop"); err != nil {
 			t.Fatal(err)
 		}
 	}
@@ -164,20 +164,20 @@ func TestIdentity_BindsToOneCluster(t *testing.T) {
 	if id.ClusterID() != "c-1" {
 		t.Errorf("got cluster ID %s, want the bound ID c-1", id.ClusterID())
 	}
-	wantError(t, id.SetClusterID("c-2"), "c-1", "c-2", dir, "wipe")
+	wantError(t, id.SetCluster("c-2", "other"), "c-1", "c-2", dir, "wipe")
 	if err := id.Close(); err != nil {
 		t.Fatal(err)
 	}
 	id, err = loadAndClose(t, dir, "node-1")
-	if err != nil || id.ClusterID() != "c-1" {
-		t.Errorf("after a restart: got cluster ID %q, %v; want c-1", id.ClusterID(), err)
+	if err != nil || id.ClusterID() != "c-1" || id.ClusterName() != "shop" {
+		t.Errorf("after a restart: got %q, %q, %v; want c-1 and shop", id.ClusterID(), id.ClusterName(), err)
 	}
 }
 
 func TestReadIdentity_ReadsTheGoldenFile(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()
-	copyFile(t, filepath.Join("testdata", "identity-11.json"), filepath.Join(dir, IdentityFile))
+	copyFile(t, filepath.Join("testdata", "identity-12.json"), filepath.Join(dir, IdentityFile))
 	id, err := loadAndClose(t, dir, "node-7")
 	if err != nil {
 		t.Fatal(err)
@@ -190,12 +190,14 @@ func TestReadIdentity_ReadsTheGoldenFile(t *testing.T) {
 
 func TestReadIdentity_RefusesDataDirOfUnreleasedBuild(t *testing.T) {
 	t.Parallel()
-	dir := t.TempDir()
-	copyFile(t, filepath.Join("testdata", "identity-2.json"), filepath.Join(dir, IdentityFile))
-	_, err := loadAndClose(t, dir, "node-7")
-	wantError(t, err, "format 2", "supports 11", "unreleased build")
-	if !errors.Is(err, topology.ErrIncompatibleVersion) {
-		t.Errorf("got %v, want ErrIncompatibleVersion", err)
+	for _, format := range []string{"2", "11"} {
+		dir := t.TempDir()
+		copyFile(t, filepath.Join("testdata", "identity-"+format+".json"), filepath.Join(dir, IdentityFile))
+		_, err := loadAndClose(t, dir, "node-7")
+		wantError(t, err, "format "+format, "supports 12", "unreleased build")
+		if !errors.Is(err, topology.ErrIncompatibleVersion) {
+			t.Errorf("format %s: got %v, want ErrIncompatibleVersion", format, err)
+		}
 	}
 }
 
