@@ -330,8 +330,8 @@ type Security struct {
 	GossipKeys [][]byte
 	// AllowedCIDRs lists the networks of the nodes, such as "10.0.0.0/8". A node accepts any
 	// advertised address within them, and never dials a node outside them. It must be the same on
-	// all nodes. By default, an advertised address must equal the source address of its connection,
-	// and must not be link-local, multicast or unspecified.
+	// all nodes. By default, an advertised address must not be link-local, multicast or unspecified,
+	// and a node without a certificate must connect from it. A node with one may connect from anywhere.
 	AllowedCIDRs []string
 	// Insecure allows non-loopback addresses without Secret, TLS or GossipKeys, and disables authentication
 	// between nodes. Any host that can reach the node then controls the cluster. If neither AuthToken

@@ -13,7 +13,8 @@ import (
 //
 // Nodes dial the addresses that their peers advertise. Without a check, a peer could make them
 // connect to an arbitrary host (server-side request forgery). An advertised address must therefore
-// be in AllowedCIDRs or, if that is empty, equal the source address of the peer's connection.
+// be in AllowedCIDRs. If that is empty, a peer without a node certificate may advertise only the source
+// address of its connection. A peer with one is trusted, so it may connect through a proxy or NAT.
 // The dialer checks a host name after it has resolved it.
 type Allowed []netip.Prefix
 
@@ -40,9 +41,9 @@ var broadcast = netip.AddrFrom4([4]byte{255, 255, 255, 255})
 
 // CheckAdvertised returns an error if a peer must not advertise ip. source and local are the two
 // ends of the peer's connection. An invalid source means that the network has no IP addresses.
-// isOwn reports whether an address belongs to this machine. A peer on this machine may advertise
-// any address of this machine.
-func (a Allowed) CheckAdvertised(ip netip.Addr, source, local netip.Addr, isOwn func(netip.Addr) bool) error {
+// secured is true if the peer has presented a node certificate. isOwn reports whether an address
+// belongs to this machine. A peer on this machine may advertise any address of this machine.
+func (a Allowed) CheckAdvertised(ip, source, local netip.Addr, secured bool, isOwn func(netip.Addr) bool) error {
 	if err := a.CheckDialable(ip); err != nil {
 		return err
 	}
@@ -55,9 +56,11 @@ func (a Allowed) CheckAdvertised(ip netip.Addr, source, local netip.Addr, isOwn 
 	case ip.IsLoopback():
 		return fmt.Errorf("other machines cannot reach a loopback address: set RaftAddr (and GossipAddr) to "+
 			"an address that other nodes can dial, such as %s", source)
+	case secured:
+		return nil
 	}
-	return fmt.Errorf("it was told from %s: for nodes behind NAT or with several addresses, "+
-		"set Security.AllowedCIDRs on every node", source)
+	return fmt.Errorf("the node connects from %s, and has no certificate: behind a proxy or NAT, or with several "+
+		"addresses, use certificates, or set Security.AllowedCIDRs on every node", source)
 }
 
 // IsOwnAddress reports whether a network interface of this machine has the address.

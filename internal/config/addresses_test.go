@@ -45,8 +45,33 @@ func TestAdvertisedAddress_Validation(t *testing.T) {
 		if tc.source != "" {
 			source, local = addr(tc.source), addr(tc.local)
 		}
-		if err := c.Allowed.CheckAdvertised(addr(tc.advertised), source, local, isOwn); (err == nil) != tc.ok {
+		if err := c.Allowed.CheckAdvertised(addr(tc.advertised), source, local, false, isOwn); (err == nil) != tc.ok {
 			t.Errorf("%s: got error %v, want accepted = %v", tc.name, err, tc.ok)
+		}
+	}
+}
+
+func TestAllowed_CertificateLiftsOnlyTheCheckOfTheSource(t *testing.T) {
+	t.Parallel()
+	addr := netip.MustParseAddr
+	private := Allowed{netip.MustParsePrefix("10.0.0.0/8")}
+	for _, tc := range []struct {
+		name               string
+		allowed            Allowed
+		advertised, source string
+		want               string // a part of the error, or "" for none
+	}{
+		{"sidecar", nil, "10.0.0.5", "127.0.0.6", ""},
+		{"masquerading", nil, "10.0.0.5", "192.0.2.1", ""},
+		{"within AllowedCIDRs", private, "10.0.0.5", "192.0.2.1", ""},
+		{"outside AllowedCIDRs", private, "192.0.2.1", "10.0.0.5", "outside AllowedCIDRs"},
+		{"loopback on another machine", nil, "127.0.0.1", "10.0.0.5", "cannot reach a loopback address"},
+		{"cloud metadata service", nil, "169.254.169.254", "10.0.0.5", "not a valid node address"},
+	} {
+		err := tc.allowed.CheckAdvertised(addr(tc.advertised), addr(tc.source), addr("10.0.0.1"), true,
+			func(netip.Addr) bool { return false })
+		if (err == nil) != (tc.want == "") || (err != nil && !strings.Contains(err.Error(), tc.want)) {
+			t.Errorf("%s: got %v, want %q", tc.name, err, tc.want)
 		}
 	}
 }

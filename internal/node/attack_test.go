@@ -18,6 +18,7 @@ import (
 	"github.com/hashicorp/go-hclog"
 	"github.com/hashicorp/raft"
 
+	"github.com/skshohagmiah/clusterkit"
 	"github.com/skshohagmiah/clusterkit/internal/auth/authority"
 	"github.com/skshohagmiah/clusterkit/internal/auth/certrole"
 	"github.com/skshohagmiah/clusterkit/internal/config"
@@ -336,6 +337,8 @@ func testRegisterRejectsForgedNodes(t *testing.T, c *cluster) {
 	}
 	foreignAddrNode := forgedNode("node-4")
 	foreignAddrNode.RaftAddr = "192.0.2.1:80"
+	metadataAddrNode := forgedNode("node-4")
+	metadataAddrNode.RaftAddr = "169.254.169.254:80"
 	duplicate := forgedNode("node-1")
 	for _, tc := range []struct {
 		name        string
@@ -357,7 +360,11 @@ func testRegisterRejectsForgedNodes(t *testing.T, c *cluster) {
 			"NodeID not in the certificate", withCertificate(t, ca.issue(certrole.Node, "node-2")),
 			forgedNode("node-4"), "the certificate is for NodeID",
 		},
-		{"foreign address", withCertificate(t, ca.issue(certrole.Node)), foreignAddrNode, "AllowedCIDRs"},
+		{"foreign address", withCertificate(t, ca.issue(certrole.Node)), foreignAddrNode, "gossip does not see"},
+		{
+			"link-local address", withCertificate(t, ca.issue(certrole.Node)), metadataAddrNode,
+			"not a valid node address",
+		},
 		{"TLS handshake failed", withCertificate(t, ca.issue(certrole.Client)), forgedNode("node-4"), "tls"},
 	} {
 		if err := propose(tc.credentials, tc.n); err == nil || !strings.Contains(err.Error(), tc.want) {
@@ -377,6 +384,35 @@ func testRegisterRejectsForgedNodes(t *testing.T, c *cluster) {
 	if voters := leader.Store().Voters(); len(voters) != 3 {
 		t.Errorf("voters = %v, want three", voters)
 	}
+}
+
+// With Insecure, a node that has certificates also accepts plaintext. What counts is the credential of the caller.
+func TestRegister_ChecksTheSourceOfAPlaintextCaller(t *testing.T) {
+	run(t, func(t *testing.T, c *cluster) {
+		ca := newPKI(t)
+		c.configure = func(_ int, o *clusterkit.Options) {
+			f := ca.files(ca.issue(certrole.Node))
+			o.Security = clusterkit.Security{TLS: &clusterkit.TLS{CA: f.CA, Cert: f.Cert, Key: f.Key}, Insecure: true}
+		}
+		leader := c.form(1)[0]
+		register := fsm.RegisterNode{Node: topology.Node{
+			ID: "node-2", UUID: "invented", Incarnation: 1, Name: "node-2", Weight: 1, IP: "192.0.2.1:8080",
+			RaftAddr: "192.0.2.1:9001", GossipAddr: "192.0.2.1:10001",
+		}}
+		for want, credentials := range map[string]*attackerTLS{
+			"has no certificate":  nil,
+			"gossip does not see": withCertificate(t, ca.issue(certrole.Node)), // the next check
+		} {
+			a := newAttacker(leader, credentials)
+			ctx, cancel := context.WithTimeout(t.Context(), waitTimeout)
+			entry := fsm.Entry{ID: rand.Text(), Commands: []fsm.Command{register}}
+			_, err := a.client(t).Propose(ctx, a.victim.RaftAddr, entry)
+			cancel()
+			if err == nil || !strings.Contains(err.Error(), want) {
+				t.Errorf("Propose = %v, want %q", err, want)
+			}
+		}
+	})
 }
 
 func TestNode_IdleConnectionsDoNotBlockProgress(t *testing.T) {

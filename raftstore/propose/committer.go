@@ -262,7 +262,7 @@ func (c *Committer) verifyAdvertisedAddr(ctx context.Context, caller peer.Caller
 	}
 	var rejections []error
 	for _, ip := range ips {
-		err := c.Allowed.CheckAdvertised(ip, caller.Source, caller.Local, config.IsOwnAddress)
+		err := c.Allowed.CheckAdvertised(ip, caller.Source, caller.Local, caller.Secured, config.IsOwnAddress)
 		if err == nil {
 			return nil // Package listen checks the remaining addresses when they are dialed.
 		}
