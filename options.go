@@ -52,6 +52,12 @@ type Options struct {
 	// on all nodes. The node with the lowest ID bootstraps the cluster once it has reached
 	// BootstrapExpect of them and none belongs to a cluster. The others join it.
 	InitialMembers []string
+	// SequentialStart suits an orchestrator that waits until a node is ready before it starts the next
+	// one, or before it publishes the node's DNS name. A starting node then reports ready while it
+	// reaches too few nodes for a quorum, although it cannot serve. A rollout thus continues past a
+	// node with a wrong certificate, so start the nodes in parallel if you can. It requires
+	// InitialMembers. Default: false.
+	SequentialStart bool
 	// BootstrapExpect is the number of nodes that must be reachable before bootstrap, including the
 	// bootstrap node. It has no effect once the cluster has a member.
 	//
@@ -471,6 +477,7 @@ func internalOptions(o Options) config.Options {
 		JoinAddr:        o.JoinAddr,
 		Bootstrap:       o.Bootstrap,
 		InitialMembers:  o.InitialMembers,
+		SequentialStart: o.SequentialStart,
 		BootstrapExpect: o.BootstrapExpect,
 		DataDir:         o.DataDir,
 		Services:        o.Services,

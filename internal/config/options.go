@@ -29,6 +29,7 @@ type Options struct {
 	JoinAddr        string
 	Bootstrap       bool
 	InitialMembers  []string
+	SequentialStart bool
 	BootstrapExpect int
 	DataDir         string
 	Services        map[string]string

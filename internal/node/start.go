@@ -84,7 +84,7 @@ func (n *Node) start() error {
 	}
 	n.logStarted()
 	n.ports.LogBindAddresses()
-	if len(n.config.BootstrapMembers) > 0 {
+	if n.config.SequentialStart {
 		n.startTask("isolation", n.Readiness.WatchIsolation)
 	}
 

@@ -28,7 +28,9 @@ func testReadyAllowsSequentialStartup(t *testing.T, c *cluster) {
 		return true
 	}
 	members := []string{"node-1=10.0.0.1:8080", "node-2=10.0.0.2:8080", "node-3=10.0.0.3:8080"}
-	c.configure = func(_ int, o *clusterkit.Options) { o.InitialMembers, o.Bootstrap, o.JoinAddr = members, false, "" }
+	c.configure = func(_ int, o *clusterkit.Options) {
+		o.InitialMembers, o.SequentialStart, o.Bootstrap, o.JoinAddr = members, true, false, ""
+	}
 	var nodes []*Node
 	for i := range members {
 		node := c.add()

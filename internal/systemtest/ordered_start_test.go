@@ -13,13 +13,13 @@ import (
 	"github.com/skshohagmiah/clusterkit/replica"
 )
 
-func withInitialMembers(all []int) clustertest.Option {
+func withSequentialStart(all []int) clustertest.Option {
 	var members []string
 	for _, i := range all {
 		members = append(members, fmt.Sprintf("%s=10.0.0.%d:8080", nodeID(i), i+1))
 	}
 	return func(i int, o *clusterkit.Options) {
-		o.Bootstrap, o.JoinAddr, o.InitialMembers = false, "", members
+		o.Bootstrap, o.JoinAddr, o.InitialMembers, o.SequentialStart = false, "", members, true
 		o.RaftAddr = fmt.Sprintf("10.0.0.%d:9001", i+1)
 	}
 }
@@ -37,7 +37,7 @@ func startInOrder(t *testing.T, storage clusterkit.Storage) {
 		all := []int{0, 1, 2, 3, 4}
 		c := clustertest.NewCluster(t, 0, func(ck *clusterkit.ClusterKit) *replica.Table[int] {
 			return replica.New[int](ck, "numbers", replica.Options{})
-		}, withInitialMembers(all), func(_ int, o *clusterkit.Options) { o.Storage = storage })
+		}, withSequentialStart(all), func(_ int, o *clusterkit.Options) { o.Storage = storage })
 		c.Restart(all...)
 		c.WaitHealthy()
 		time.Sleep(15 * time.Second) // All nodes get their votes.

@@ -85,7 +85,7 @@ func TestStorageNone_StartsInOrderAfterAllNodesHaveStopped(t *testing.T) {
 		t.Run(fmt.Sprint(waves), func(t *testing.T) {
 			bubble.Test(t, func(t *testing.T) {
 				all := []int{0, 1, 2, 3, 4}
-				c := newOwnerCluster(t, 0, declareRoute, withoutStorage, withInitialMembers(all))
+				c := newOwnerCluster(t, 0, declareRoute, withoutStorage, withSequentialStart(all))
 				c.Restart(all...)
 				wantOneOwnerEach(t, c)
 				stopInWaves(t, c, waves)

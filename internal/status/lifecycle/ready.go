@@ -358,7 +358,7 @@ const (
 	isolationPollInterval = 100 * time.Millisecond
 )
 
-// WatchIsolation tracks whether a node in InitialMembers is isolated, until it first becomes a member.
+// WatchIsolation tracks whether a node with SequentialStart is isolated, until it first becomes a member.
 //
 // A node is isolated if it sees too few peers for a quorum. It then reports itself as ready. An orchestrator may
 // start the next node, or publish a node's DNS name, only after that node is ready. Without this exception, the nodes

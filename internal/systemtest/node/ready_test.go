@@ -127,3 +127,36 @@ func TestWaitReady_ReadinessOverridesCanceledContext(t *testing.T) {
 		}
 	})
 }
+
+// A rollout must stop at a node that cannot reach the others, whether or not it has been a member.
+func TestReady_FailsWhileAnInitialMemberCannotServe(t *testing.T) {
+	t.Parallel()
+	for name, keepsDisk := range map[string]bool{"old DataDir": true, "new DataDir": false} {
+		t.Run(name, func(t *testing.T) {
+			runWithFixedAddresses(t, func(t *testing.T, c *cluster) {
+				ours, theirs := newPKI(t), newPKI(t)
+				c.setInitialMembers("node-1", "node-2", "node-3")
+				for i := range 3 {
+					c.set(i, ours.secure)
+				}
+				for _, n := range c.startAll(0, 1, 2) {
+					awaitReady(t, n)
+				}
+				if err := c.Stop(2); err != nil {
+					t.Fatal(err)
+				}
+				if !keepsDisk {
+					c.wipe(2)
+				}
+				outsider := c.start(2, theirs.secure)
+				for range 300 {
+					if isReady(outsider) {
+						t.Fatal("a node with a certificate from another authority is ready")
+					}
+					time.Sleep(100 * time.Millisecond)
+				}
+				awaitReady(t, c.start(2, ours.secure))
+			})
+		})
+	}
+}
