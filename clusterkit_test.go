@@ -271,6 +271,7 @@ func TestOptionsFromEnv_SetsFields(t *testing.T) {
 			[]string{"MIN_LEASE=50ms", "ON_QUORUM_LOSS=serve", "FORWARD_ONLY=true"},
 			Options{Failover: Failover{MinLease: 50 * time.Millisecond, OnQuorumLoss: Serve}, ForwardOnly: true},
 		},
+		"no crash links":  {[]string{"CRASH_LINKS_OFF=true"}, Options{Failover: Failover{CrashLinksOff: true}}},
 		"long withdrawal": {[]string{"WITHDRAW=1m"}, Options{Withdraw: time.Minute, ShutdownTimeout: 81 * time.Second}},
 		"IPv6": {
 			[]string{"RAFT_ADDR=fd00::5:9001", "GOSSIP_ADDR=[fd00::5]:7946", "JOIN_ADDR=fd00::6:80, db:80"},
@@ -349,7 +350,7 @@ func TestOptionsFromEnv_NamesEveryBadVariable(t *testing.T) {
 		"RAFT_BIND_ADDR=2", "GOSSIP_BIND_ADDR=3", "BOOTSTRAP=maybe", "INITIAL_MEMBERS=a:1", "BOOTSTRAP_EXPECT=0",
 		"NODE_NAME=" + long, "ZONE=" + long, "WEIGHT=99999999", "FORWARD_ONLY=y", "NON_VOTER=y", "WITHDRAW=-1s",
 		"LOG_LEVEL=loud", "CLUSTER_NAME=" + long, "PARTITION_COUNT=99999", "REPLICATION_FACTOR=99", "HASH=crc",
-		"ROLE_CHANGE_TIMEOUT=1ms", "CLUSTER_SECRET=s3cret", "SEQUENTIAL_START=y",
+		"ROLE_CHANGE_TIMEOUT=1ms", "CLUSTER_SECRET=s3cret", "SEQUENTIAL_START=y", "CRASH_LINKS_OFF=y",
 		"MIN_LEASE=1h", "ON_QUORUM_LOSS=pray", "TLS_CA=missing", "TLS_CERT=missing", "TLS_KEY=s3cret", "TLS_DOMAIN=a b",
 		"TLS_HTTP=yes", "GOSSIP_KEYS=s3cret!", "AUTH_TOKEN=s3cret", "AUTH_READS=y", "INSECURE=y", "ALLOWED_CIDRS=10",
 		`ROLES=[{"name":"app","tokens":["s3cret"]}]`, `CLIENT_LIMITS={"bytes":1}`, "TOTAL_CLIENT_LIMITS=5",

@@ -56,6 +56,7 @@ import (
 //	HASH                 Config.Hash                 xxhash64, fnv1a or md5
 //	MIN_LEASE            Failover.MinLease           50ms
 //	ROLE_CHANGE_TIMEOUT  Failover.RoleChangeTimeout  2m
+//	CRASH_LINKS_OFF      Failover.CrashLinksOff      true
 //	ON_QUORUM_LOSS       Failover.OnQuorumLoss       fence or serve
 //	CLUSTER_SECRET       Security.Secret             the output of "clusterkit keys generate"
 //	TLS_CA               Security.TLS.CA             /tls/ca.pem
@@ -157,6 +158,7 @@ func envVariables(o *Options, files *TLS) []envVariable {
 		{"HASH", "Config.Hash", into(&o.Config.Hash, parseText)},
 		{"MIN_LEASE", "Failover.MinLease", into(&o.Failover.MinLease, parseDuration)},
 		{"ROLE_CHANGE_TIMEOUT", "Failover.RoleChangeTimeout", into(&o.Failover.RoleChangeTimeout, parseDuration)},
+		{"CRASH_LINKS_OFF", "Failover.CrashLinksOff", into(&o.Failover.CrashLinksOff, parseBool)},
 		{"ON_QUORUM_LOSS", "Failover.OnQuorumLoss", into(&o.Failover.OnQuorumLoss, parseText)},
 		{"CLUSTER_SECRET", "Security.Secret", into(&security.Secret, parseText)},
 		{"TLS_CA", "Security.TLS.CA", into(&files.CA, parsePath)},
