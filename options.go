@@ -55,7 +55,7 @@ type Options struct {
 	// SequentialStart suits an orchestrator that waits until a node is ready before it starts the next
 	// one, or before it publishes the node's DNS name. A starting node then reports ready while it
 	// reaches too few nodes for a quorum, although it cannot serve. A rollout thus continues past a
-	// node with a wrong certificate, so start the nodes in parallel if you can. It requires
+	// node with a wrong secret, so start the nodes in parallel if you can. It requires
 	// InitialMembers. Default: false.
 	SequentialStart bool
 	// BootstrapExpect is the number of nodes that must be reachable before bootstrap, including the

@@ -60,7 +60,7 @@ func (a Allowed) CheckAdvertised(ip, source, local netip.Addr, secured bool, isO
 		return nil
 	}
 	return fmt.Errorf("the node connects from %s, and has no certificate: behind a proxy or NAT, or with several "+
-		"addresses, use certificates, or set Security.AllowedCIDRs on every node", source)
+		"addresses, set Security.Secret or Security.AllowedCIDRs on every node", source)
 }
 
 // IsOwnAddress reports whether a network interface of this machine has the address.
