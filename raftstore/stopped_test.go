@@ -236,7 +236,7 @@ func TestOpenStopped_RejectsInvalidDataDir(t *testing.T) {
 				Index: state.Topology.Version, Term: state.LastTerm,
 				Configuration: state.Configuration, ConfigurationIndex: 1,
 			}
-			if err := errors.Join(disk.ReplaceLog(id, meta, state.Topology), id.Close()); err != nil {
+			if err := errors.Join(recovery.ReplaceLog(id, meta, state.Topology), id.Close()); err != nil {
 				t.Fatal(err)
 			}
 			return dir, []string{identityFile, "c-9", "c-1"}

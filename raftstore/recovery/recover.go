@@ -13,7 +13,6 @@ import (
 
 	"github.com/skshohagmiah/clusterkit/internal/topology"
 	"github.com/skshohagmiah/clusterkit/raftstore/fsm"
-	"github.com/skshohagmiah/clusterkit/raftstore/internal/disk"
 	"github.com/skshohagmiah/clusterkit/raftstore/internal/transport"
 )
 
@@ -150,7 +149,7 @@ func (s *StoppedStore) writeRecoverySnapshot(voters []Server, index uint64, now 
 	for i, voter := range voters {
 		survivors[i] = voter.UUID
 	}
-	return disk.ReplaceLog(s.id, meta, fsm.Recover(s.state.Topology, index, now.UnixMilli(), survivors))
+	return ReplaceLog(s.id, meta, fsm.Recover(s.state.Topology, index, now.UnixMilli(), survivors))
 }
 
 // verifyRecovery checks that the state read back after a recovery has the intended voters, index and term.

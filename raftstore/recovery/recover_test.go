@@ -6,7 +6,6 @@ import (
 	"testing"
 
 	"github.com/skshohagmiah/clusterkit/internal/topology"
-	"github.com/skshohagmiah/clusterkit/raftstore/internal/disk"
 )
 
 // wantError checks that err contains a text.
@@ -86,9 +85,9 @@ func TestRecoveryPlan_ValidatesSurvivors(t *testing.T) {
 func TestVerifyRecovery_DetectsMismatch(t *testing.T) {
 	t.Parallel()
 	voters := []Server{{UUID: "a", Address: "a:1"}}
-	before := StoredState{State: disk.State{LastIndex: 4, LastTerm: 2}}
+	before := StoredState{State: State{LastIndex: 4, LastTerm: 2}}
 	after := StoredState{
-		State: disk.State{LastIndex: 7, LastTerm: 2, Topology: &topology.Topology{Version: 7}}, Servers: voters,
+		State: State{LastIndex: 7, LastTerm: 2, Topology: &topology.Topology{Version: 7}}, Servers: voters,
 	}
 	if err := verifyRecovery(before, after, 7, voters); err != nil {
 		t.Error(err)

@@ -16,7 +16,7 @@ type StoredState struct {
 	// Dir is the path of the DataDir. The other three fields identify its node and cluster.
 	Dir, NodeID, UUID, ClusterID string
 	// State has the indexes, the terms and the topology.
-	disk.State
+	State
 	// Servers lists the voters in the newest Raft configuration, committed or not.
 	Servers []Server
 }
@@ -54,7 +54,7 @@ func (s *StoppedStore) Close() error { return s.id.Close() }
 
 // load reads the DataDir into s.state.
 func (s *StoppedStore) load() error {
-	state, err := disk.ReadState(s.id)
+	state, err := readState(s.id)
 	if err != nil {
 		return err
 	}

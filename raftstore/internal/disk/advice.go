@@ -35,6 +35,6 @@ func AdviceFor(failure any) string {
 // WipeAdvice is appended to the errors that report corrupt storage on a node that can rejoin its cluster.
 const WipeAdvice = "stop this node, check its disk, and wipe the whole DataDir to rejoin as a new node"
 
-// keepAdvice is appended to the errors that report corrupt storage during a recovery. The DataDir may be the
+// KeepAdvice is appended to the errors that report corrupt storage during a recovery. The DataDir may be the
 // last copy of the cluster's state, so the operator must not wipe it.
-const keepAdvice = "keep this DataDir as it is, and recover another survivor, or restore a copy of it"
+const KeepAdvice = "keep this DataDir as it is, and recover another survivor, or restore a copy of it"

@@ -18,6 +18,6 @@
 // looks like a loss. The next start removes a half-created log file, an unfinished snapshot, and the entries of an
 // interrupted truncation. The checks cannot detect an intact, older copy of the same node's files.
 //
-// While Raft runs, [Health] reports failed and stalled writes. Disaster recovery uses [ReadExistingIdentity],
-// [ReadState] and [ReplaceLog] on the DataDir of a stopped node.
+// While Raft runs, [Health] reports failed and stalled writes. Package raftstore/recovery opens the DataDir of a
+// stopped node with [ReadExistingIdentity] and [OpenLogReadOnly].
 package disk

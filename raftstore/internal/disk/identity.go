@@ -334,7 +334,8 @@ func (i *Identity) markLogCreated() error {
 	return i.update(func(record *identityRecord) { record.HasLog = true })
 }
 
-func (i *Identity) hasLog() bool { return i.record.Load().HasLog }
+// HasLog reports whether the node has created its log file.
+func (i *Identity) HasLog() bool { return i.record.Load().HasLog }
 
 // Close releases the lock on the DataDir. It may be called more than once.
 func (i *Identity) Close() error {
@@ -410,7 +411,7 @@ func (i *Identity) AdoptClusterVersion(v int) error {
 	if v <= i.ClusterVersion() {
 		return nil
 	}
-	if err := checkNotNewer(v); err != nil {
+	if err := CheckNotNewer(v); err != nil {
 		return err
 	}
 	return i.update(func(record *identityRecord) {
@@ -419,8 +420,8 @@ func (i *Identity) AdoptClusterVersion(v int) error {
 	})
 }
 
-// checkNotNewer returns an error if the cluster's version is newer than every version that this release supports.
-func checkNotNewer(clusterVersion int) error {
+// CheckNotNewer returns an error if the cluster's version is newer than every version that this release supports.
+func CheckNotNewer(clusterVersion int) error {
 	if clusterVersion <= version.Cluster().Max {
 		return nil
 	}

@@ -19,7 +19,7 @@ func openBolt(id *Identity) (db *raftboltdb.BoltStore, err error) {
 	if isNonEmptyFile(path) {
 		err = catchPanic(func() error { return verifyLogFile(path) })
 	}
-	if err != nil && !id.hasLog() && !errors.Is(err, bbolterrors.ErrTimeout) && !errors.Is(err, fs.ErrPermission) {
+	if err != nil && !id.HasLog() && !errors.Is(err, bbolterrors.ErrTimeout) && !errors.Is(err, fs.ErrPermission) {
 		// The node's first start was interrupted while it created the file, so the file holds no data.
 		err = os.Remove(path)
 	}
@@ -125,7 +125,7 @@ func bindLogToIdentity(db *raftboltdb.BoltStore, id *Identity, path string) erro
 	switch {
 	case string(owner) == id.UUID():
 		return id.markLogCreated()
-	case owner != nil || id.hasLog():
+	case owner != nil || id.HasLog():
 		return lostLogError(path)
 	case last != 0:
 		return fmt.Errorf("raftstore: %s holds entries of an unknown node: "+
@@ -135,30 +135,4 @@ func bindLogToIdentity(db *raftboltdb.BoltStore, id *Identity, path string) erro
 		return fmt.Errorf("raftstore: write %s: %w: DataDir must have free space", path, err)
 	}
 	return id.markLogCreated()
-}
-
-// openBoltReadOnly verifies an existing log file and opens it read-only.
-func openBoltReadOnly(id *Identity) (db *raftboltdb.BoltStore, err error) {
-	path := id.path(LogFile)
-	var owner []byte
-	err = catchPanic(func() error {
-		if err := verifyLogFile(path); err != nil {
-			return err
-		}
-		db, err = raftboltdb.New(raftboltdb.Options{Path: path, BoltOptions: boltOptions(true)})
-		if err == nil {
-			owner, _ = db.Get(keyUUID) // a missing owner fails the comparison below
-		}
-		return err
-	})
-	switch {
-	case errors.Is(err, bbolterrors.ErrTimeout):
-		return nil, openError(path, err)
-	case err != nil:
-		return nil, fmt.Errorf("raftstore: open %s: %w: %s", path, err, keepAdvice)
-	case string(owner) != id.UUID():
-		return nil, errors.Join(fmt.Errorf("raftstore: %s is not the log that node %s wrote under this identity: "+
-			"restore the DataDir from one copy", path, id.NodeID()), db.Close())
-	}
-	return db, nil
 }

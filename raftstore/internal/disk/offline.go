@@ -6,13 +6,9 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
-	"strings"
 
-	"github.com/hashicorp/go-hclog"
-	"github.com/hashicorp/raft"
-
-	"github.com/skshohagmiah/clusterkit/internal/topology"
-	"github.com/skshohagmiah/clusterkit/raftstore/fsm"
+	raftboltdb "github.com/hashicorp/raft-boltdb/v2"
+	bbolterrors "go.etcd.io/bbolt/errors"
 )
 
 // ReadExistingIdentity locks a DataDir and reads its identity. Unlike ReadIdentity, it creates only the lock file. An
@@ -26,166 +22,58 @@ func ReadExistingIdentity(dir, nodeID string) (*Identity, error) {
 	} else if err != nil {
 		return nil, fmt.Errorf("raftstore: read %s: %w: run as the node's OS user", path, err)
 	}
-	return lockIdentity(dir, func(i *Identity) error { return i.load(nodeID, keepAdvice) })
+	return lockIdentity(dir, func(i *Identity) error { return i.load(nodeID, KeepAdvice) })
 }
 
-// State is the content of a DataDir, as if all its entries were committed. The most up-to-date node is the one with
-// the highest LastTerm, with ties broken by LastIndex.
-type State struct {
-	Term                uint64             // the newest term that the node has taken part in
-	LastIndex, LastTerm uint64             // the newest entry
-	SnapshotIndex       uint64             // the last index in the newest usable snapshot, or 0
-	Topology            *topology.Topology // the state after LastIndex
-	Configuration       raft.Configuration // the newest Raft configuration
-	SkippedSnapshots    []string           // one message for each unusable snapshot
-}
-
-// ReadState reads the newest usable snapshot and replays the entries after it. It changes no file. The log must not
-// be open. It returns an error if the DataDir is corrupt or has no cluster state.
-func ReadState(id *Identity) (_ State, err error) {
-	dir := id.dir
-	path := filepath.Join(dir, LogFile)
-	snapshots := filepath.Join(dir, SnapshotDir)
-	if !id.hasLog() {
-		return State{}, noStateError(dir)
-	}
-	db, err := openBoltReadOnly(id)
-	if err != nil {
-		return State{}, err
-	}
-	logs, err := newLog(db, id, NewHealth(func(error) {}), true)
-	if err != nil {
-		return State{}, errors.Join(fmt.Errorf("%w: %s", err, keepAdvice), db.Close())
-	}
-	defer func() { err = errors.Join(err, logs.Close()) }()
-	state := State{Topology: &topology.Topology{}}
-	if _, err := os.Stat(snapshots); !errors.Is(err, fs.ErrNotExist) { // the node may never have taken a snapshot
-		snaps, err := newSnapshots(logs, hclog.NewNullLogger())
-		if err != nil {
-			return State{}, fmt.Errorf("raftstore: open %s: %w: run as the node's OS user", snapshots, err)
+// OpenLogReadOnly verifies and opens the existing log file of a stopped node. It changes no file.
+func OpenLogReadOnly(id *Identity) (*Log, error) {
+	path := id.path(LogFile)
+	var db *raftboltdb.BoltStore
+	var owner []byte
+	err := catchPanic(func() (err error) {
+		if err := verifyLogFile(path); err != nil {
+			return err
 		}
-		if err := state.restoreSnapshot(snaps); err != nil {
-			return State{}, err
+		db, err = raftboltdb.New(raftboltdb.Options{Path: path, BoltOptions: boltOptions(true)})
+		if err == nil {
+			owner, _ = db.Get(keyUUID) // a missing owner fails the comparison below
 		}
-	}
-	if err := state.replay(logs); err != nil {
-		return State{}, err
-	}
-	if err := verifyCoverage(state.SnapshotIndex, logs); err != nil {
-		return State{}, fmt.Errorf("raftstore: %s and %s are inconsistent: %w: %s", path, snapshots, err, keepAdvice)
-	}
-	state.Term, err = logs.GetUint64(keyTerm)
-	if isStoreFailure(err) {
-		return State{}, err
-	}
-	identityClusterID := id.ClusterID()
+		return err
+	})
 	switch {
-	case state.LastIndex == 0 || !state.Topology.Bootstrapped():
-		return State{}, noStateError(dir)
-	case identityClusterID != "" && identityClusterID != state.Topology.ClusterID:
-		return State{}, fmt.Errorf("raftstore: %s names cluster %s, but %s belongs to cluster %s: "+
-			"one file was replaced: restore the DataDir from one copy",
-			filepath.Join(dir, IdentityFile), identityClusterID, path, state.Topology.ClusterID)
+	case errors.Is(err, bbolterrors.ErrTimeout):
+		return nil, openError(path, err)
+	case err != nil:
+		return nil, fmt.Errorf("raftstore: open %s: %w: %s", path, err, KeepAdvice)
+	case string(owner) != id.UUID():
+		return nil, errors.Join(fmt.Errorf("raftstore: %s is not the log that node %s wrote under this identity: "+
+			"restore the DataDir from one copy", path, id.NodeID()), db.Close())
 	}
-	return state, nil
-}
-
-// restoreSnapshot initializes s from the newest usable snapshot.
-func (s *State) restoreSnapshot(snaps *Snapshots) error {
-	scan, err := snaps.scan()
+	log, err := newLog(db, id, NewHealth(func(error) {}), true)
 	if err != nil {
-		return err
+		return nil, errors.Join(fmt.Errorf("%w: %s", err, KeepAdvice), db.Close())
 	}
-	s.SkippedSnapshots = scan.problems
-	if len(s.SkippedSnapshots) > 0 && scan.meta.Index == 0 {
-		return fmt.Errorf("raftstore: no snapshot can be read: %s: %s",
-			strings.Join(s.SkippedSnapshots, "; "), keepAdvice)
-	}
-	s.Topology = scan.topology
-	s.Configuration = scan.meta.Configuration
-	s.SnapshotIndex = scan.meta.Index
-	s.LastIndex, s.LastTerm = scan.meta.Index, scan.meta.Term
-	return nil
+	return log, nil
 }
 
-// replay applies every entry after the snapshot.
-func (s *State) replay(logs *Log) error {
-	last, err := logs.LastIndex()
-	if err != nil {
-		return err
-	}
-	for index := s.SnapshotIndex + 1; index <= last; index++ {
-		var entry raft.Log
-		err := logs.ReadEntry(index, &entry)
-		if errors.Is(err, raft.ErrLogNotFound) {
-			err = errors.New("the entry is missing")
-		}
-		if err != nil {
-			return fmt.Errorf("raftstore: read entry %d of %s (last index %d): %w: %s",
-				index, logs.path, last, err, keepAdvice)
-		}
-		switch entry.Type {
-		case raft.LogCommand:
-			decoded, err := fsm.DecodeEntry(entry.Data)
-			if err != nil {
-				return fmt.Errorf("raftstore: entry %d of %s: %w: use the same clusterkit version as the node",
-					index, logs.path, err)
-			}
-			s.Topology, _ = fsm.Apply(s.Topology, index, decoded)
-			if err := checkNotNewer(s.Topology.ClusterVersion); err != nil {
-				return err
-			}
-		case raft.LogConfiguration:
-			// ReadEntry has verified the checksum, so the data can be decoded.
-			s.Configuration = raft.DecodeConfiguration(entry.Data)
-		}
-		s.LastIndex, s.LastTerm = entry.Index, entry.Term
-	}
-	return nil
-}
-
-func noStateError(dir string) error {
-	return fmt.Errorf("raftstore: DataDir %s holds no state of a cluster: there is nothing to recover: "+
-		"choose a node that was a member, or let this one join", dir)
-}
-
-// ReplaceLog writes a snapshot of t with the indexes, term and configuration in meta. It then empties the log, so that
-// no older configuration remains in it. meta.Index must exceed the log's last index, and the log must not be open.
-func ReplaceLog(id *Identity, meta raft.SnapshotMeta, t *topology.Topology) (err error) {
-	snapshot, err := fsm.EncodeSnapshot(t)
-	if err != nil {
-		return fmt.Errorf("raftstore: write snapshot: %w", err)
-	}
+// OpenLogForRecovery is like OpenLog, but does not add WipeAdvice to an error from reading the tail record.
+func OpenLogForRecovery(id *Identity) (*Log, error) {
 	db, err := openBolt(id)
 	if err != nil {
-		return err
+		return nil, err
 	}
-	logs, err := newLog(db, id, NewHealth(func(error) {}), false)
+	log, err := newLog(db, id, NewHealth(func(error) {}), false)
 	if err != nil {
-		return errors.Join(err, db.Close())
+		return nil, errors.Join(err, db.Close())
 	}
-	defer func() { err = errors.Join(err, logs.Close()) }()
-	snaps, err := newSnapshots(logs, hclog.NewNullLogger())
-	if err != nil {
-		return err
+	return log, nil
+}
+
+// Term returns the newest term that the node has taken part in, or 0.
+func (l *Log) Term() (uint64, error) {
+	term, err := l.GetUint64(keyTerm)
+	if isStoreFailure(err) {
+		return 0, err
 	}
-	// Create needs a transport only to encode addresses in a legacy metadata field.
-	_, addressEncoder := raft.NewInmemTransport("")
-	sink, err := snaps.Create(raft.SnapshotVersionMax, meta.Index, meta.Term, meta.Configuration,
-		meta.ConfigurationIndex, addressEncoder)
-	if err != nil {
-		return err
-	}
-	if _, err := sink.Write(snapshot); err != nil {
-		_ = sink.Cancel() // Its error would hide the original one.
-		return fmt.Errorf("raftstore: write snapshot: %w", err)
-	}
-	if err := sink.Close(); err != nil {
-		return err
-	}
-	first, err := logs.FirstIndex()
-	if err != nil || first == 0 {
-		return err
-	}
-	return logs.DeleteRange(first, logs.tail.Load())
+	return term, nil
 }

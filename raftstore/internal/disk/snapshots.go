@@ -46,7 +46,7 @@ const MaxSnapshotBytes = 1 << 30
 // OpenSnapshots opens the snapshots in the DataDir of log. It returns an error unless they and the log together
 // contain every entry that this node has stored. It removes unusable snapshots, and reports corrupt ones to logger.
 func OpenSnapshots(log *Log, logger *slog.Logger, raftLogger hclog.Logger) (*Snapshots, error) {
-	s, err := newSnapshots(log, raftLogger)
+	s, err := NewSnapshots(log, raftLogger)
 	if err != nil {
 		return nil, fmt.Errorf("raftstore: open %s: %w: DataDir must be writable", log.identity.path(SnapshotDir), err)
 	}
@@ -56,7 +56,8 @@ func OpenSnapshots(log *Log, logger *slog.Logger, raftLogger hclog.Logger) (*Sna
 	return s, nil
 }
 
-func newSnapshots(log *Log, logger hclog.Logger) (*Snapshots, error) {
+// NewSnapshots is like OpenSnapshots, but neither verifies nor removes a snapshot.
+func NewSnapshots(log *Log, logger hclog.Logger) (*Snapshots, error) {
 	dir := log.identity.dir
 	// Create the directory with private permissions first, because Raft makes its files world-readable.
 	if err := fsutil.EnsurePrivateDir(filepath.Join(dir, SnapshotDir)); err != nil {
@@ -177,18 +178,18 @@ func (s *Snapshots) load(id string) (*raft.SnapshotMeta, []byte, error) {
 	return meta, b, errors.Join(err, state.Close())
 }
 
-// snapshotScan describes the content of the snapshot directory.
-type snapshotScan struct {
-	topology *topology.Topology // the state in the newest valid snapshot
-	meta     raft.SnapshotMeta  // that snapshot's metadata; zero if there is none
-	problems []string           // one message per unusable snapshot
+// SnapshotScan describes the content of the snapshot directory.
+type SnapshotScan struct {
+	Topology *topology.Topology // the state in the newest valid snapshot
+	Meta     raft.SnapshotMeta  // that snapshot's metadata; zero if there is none
+	Problems []string           // one message per unusable snapshot
 	// removable maps the path of each corrupt snapshot to its error, and that of each unfinished one to nil.
 	removable map[string]error
 }
 
-// scan reads and verifies every snapshot.
-func (s *Snapshots) scan() (snapshotScan, error) {
-	result := snapshotScan{topology: &topology.Topology{}, removable: make(map[string]error)}
+// Scan reads and verifies every snapshot.
+func (s *Snapshots) Scan() (SnapshotScan, error) {
+	result := SnapshotScan{Topology: &topology.Topology{}, removable: make(map[string]error)}
 	entries, err := os.ReadDir(s.dir)
 	if err != nil {
 		return result, fmt.Errorf("raftstore: read %s: %w: DataDir must be readable", s.dir, err)
@@ -205,16 +206,16 @@ func (s *Snapshots) scan() (snapshotScan, error) {
 		meta, state, err := s.load(e.Name())
 		if err != nil {
 			result.removable[path] = err
-			result.problems = append(result.problems, fmt.Sprintf("%s is damaged: %v", path, err))
+			result.Problems = append(result.Problems, fmt.Sprintf("%s is damaged: %v", path, err))
 			continue
 		}
 		t, err := fsm.DecodeSnapshot(state)
 		switch {
 		case err != nil:
-			result.problems = append(result.problems,
+			result.Problems = append(result.Problems,
 				fmt.Sprintf("%s cannot be read: %v: upgrade this node to the version that wrote it", path, err))
-		case meta.Index >= result.meta.Index:
-			result.topology, result.meta = t, *meta
+		case meta.Index >= result.Meta.Index:
+			result.Topology, result.Meta = t, *meta
 		}
 	}
 	return result, nil
@@ -224,12 +225,12 @@ func (s *Snapshots) scan() (snapshotScan, error) {
 // stored. It then removes unfinished snapshots, and corrupt ones, which Raft would otherwise try to send to
 // peers.
 func (s *Snapshots) verifyAndPrune(logger *slog.Logger) error {
-	scan, err := s.scan()
+	scan, err := s.Scan()
 	if err != nil {
 		return err
 	}
-	if err := verifyCoverage(scan.meta.Index, s.log); err != nil {
-		reasons := strings.Join(append([]string{err.Error()}, scan.problems...), "; ")
+	if err := VerifyCoverage(scan.Meta.Index, s.log); err != nil {
+		reasons := strings.Join(append([]string{err.Error()}, scan.Problems...), "; ")
 		return fmt.Errorf("raftstore: %s and %s are inconsistent: %s: %s", s.log.path, s.dir, reasons, WipeAdvice)
 	}
 	for path, corruptionErr := range scan.removable {
@@ -244,9 +245,9 @@ func (s *Snapshots) verifyAndPrune(logger *slog.Logger) error {
 	return nil
 }
 
-// verifyCoverage checks that the log and a snapshot whose last index is snapshotIndex together contain every
+// VerifyCoverage checks that the log and a snapshot whose last index is snapshotIndex together contain every
 // entry that this node has stored.
-func verifyCoverage(snapshotIndex uint64, l *Log) error {
+func VerifyCoverage(snapshotIndex uint64, l *Log) error {
 	recordedIndex, err := l.readUint64(keySnapshot)
 	if isStoreFailure(err) {
 		return fmt.Errorf("%s: %w", keySnapshot, err)
