@@ -12,8 +12,7 @@ import (
 	"github.com/skshohagmiah/clusterkit/hooks/revocation"
 	"github.com/skshohagmiah/clusterkit/internal/outcome"
 	"github.com/skshohagmiah/clusterkit/internal/tablehost"
-	"github.com/skshohagmiah/clusterkit/internal/transport/pool"
-	"github.com/skshohagmiah/clusterkit/internal/transport/rpc"
+	"github.com/skshohagmiah/clusterkit/internal/transport/rpcpool"
 	"github.com/skshohagmiah/clusterkit/internal/transport/streams"
 	"github.com/skshohagmiah/clusterkit/internal/util/tasks"
 	"github.com/skshohagmiah/clusterkit/internal/util/wakeup"
@@ -51,6 +50,7 @@ type service struct {
 	typeHash uint64
 	counters counters
 	tasks    *tasks.Group
+	conns    *rpcpool.Set
 	loader   *loader
 	inbox    *inbox
 	outbox   *outbox
@@ -65,6 +65,7 @@ func newService(node *clusterkit.ClusterKit, name string, options Options, typeH
 		node: node, host: tablehost.Of(node), name: name, options: options, typeHash: typeHash,
 		protocol: protocolPrefix + name, tasks: tasks.NewGroup(clusterkit.ErrStopped),
 	}
+	s.conns = rpcpool.New(s.host.Peers(), s.protocol)
 	s.loader = &loader{
 		load: load, options: options, counters: &s.counters,
 		logger: s.host.Logger().With("cache", name), workers: newWorkers(), slots: slots{limit: options.MaxLoads},
@@ -222,7 +223,7 @@ func (s *service) ask(ctx context.Context, nodeID string, lane int, req request)
 
 // call sends a request to another node. It fails when that node is gone.
 func (s *service) call(ctx context.Context, nodeID string, lane int, req request) (response, error) {
-	shared, err := pool.Share(s.host.Peers(), nodeID, pool.Key{Protocol: s.protocol}, rpc.NewClient)
+	shared, err := s.conns.Get(rpcpool.Key{NodeID: nodeID})
 	if err != nil {
 		return nil, err
 	}

@@ -102,6 +102,7 @@ var layers = []layer{
 			"internal/status/events  internal/status/failover  internal/status/history",
 	}},
 	{name: "support", dir: "internal", rows: []string{
+		"transport/rpcpool",
 		"codec  transport/pool  transport/rpc", // A program without tables and caches does not link rpc.
 		"transport/streams  transport/tunnel  transport/jsonstream",
 		"auth/...",

@@ -8,6 +8,7 @@ import (
 	"net"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/skshohagmiah/clusterkit/internal/util/tasks"
@@ -29,7 +30,7 @@ type Config struct {
 	Dial   DialFunc
 	// Tasks runs the goroutines of the pool. Closing it closes all connections.
 	Tasks *tasks.Group
-	// Heartbeats is nil for a program outside the cluster. It has only Shared connections, which have heartbeats of
+	// Heartbeats is nil for a program outside the cluster. It has only shared connections, which have heartbeats of
 	// their own.
 	Heartbeats *HeartbeatConfig
 }
@@ -61,7 +62,8 @@ type peer struct {
 	// session is the lifetime of the connections. It has ended unless the peer is responsive or leaving.
 	session    context.Context
 	endSession context.CancelFunc
-	shared     map[Key]any // each is a *Shared
+	// retired is set when the peer leaves Pool.current. It may be read without the lock.
+	retired atomic.Bool
 	// users counts the connections and the dials.
 	users int
 	// quietTicks is the time since the last heartbeat, and unusedTicks is the time since the last user.
@@ -76,15 +78,11 @@ func New(config Config) *Pool { return &Pool{config: config, current: make(map[s
 // Dial opens a connection to an active node for the caller alone, who must close it. It returns ErrGone without
 // a dial if the node is not active, or is silent. When the peer is gone, reads and writes fail with ErrGone.
 func (p *Pool) Dial(ctx context.Context, nodeID, protocol string) (net.Conn, error) {
-	p.mu.Lock()
-	target, err := p.responsivePeer(nodeID)
+	session, err := p.Session(nodeID)
 	if err != nil {
-		p.mu.Unlock()
 		return nil, err
 	}
-	session := target.session
-	p.mu.Unlock()
-	return p.dial(ctx, session, target, protocol)
+	return p.dial(ctx, session.ctx, session.target, protocol)
 }
 
 // dial opens a connection that belongs to a session of the peer.
@@ -176,7 +174,6 @@ func (p *Pool) responsivePeer(nodeID string) (*peer, error) {
 
 func (p *Pool) beginSession(target *peer) {
 	target.session, target.endSession = context.WithCancel(p.config.Tasks.Context())
-	target.shared = make(map[Key]any)
 }
 
 // advance applies the rule to a peer. The caller holds p.mu.
@@ -195,9 +192,10 @@ func (p *Pool) enter(target *peer, next state) {
 	}
 	if next == silent || next == gone {
 		target.endSession()
-		target.shared, target.heartbeat = nil, nil
+		target.heartbeat = nil
 	}
 	if (next == leaving || next == gone) && p.current[target.nodeID] == target {
 		delete(p.current, target.nodeID)
+		target.retired.Store(true)
 	}
 }

@@ -14,7 +14,6 @@ import (
 	"github.com/skshohagmiah/clusterkit/internal/testutil/bubble"
 	"github.com/skshohagmiah/clusterkit/internal/testutil/simnet"
 	"github.com/skshohagmiah/clusterkit/internal/transport/netutil"
-	"github.com/skshohagmiah/clusterkit/internal/transport/rpc"
 	"github.com/skshohagmiah/clusterkit/internal/util/tasks"
 )
 
@@ -216,38 +215,6 @@ func TestPool_SupervisesOnlyPeersInUse(t *testing.T) {
 		time.Sleep(idleTicks * tick)
 		if sent := sentInAMinute(); sent != 0 {
 			t.Errorf("an unused peer costs %d bytes in a minute", sent)
-		}
-	})
-}
-
-func TestPool_SharesAConnectionForEachKey(t *testing.T) {
-	bubble.Test(t, func(t *testing.T) {
-		p := newPair(t)
-		client := func(key Key) *rpc.Client {
-			shared, err := Share(p.Pool, far, key, rpc.NewClient)
-			if err != nil {
-				t.Fatal(err)
-			}
-			<-shared.Dialed()
-			client, err := shared.Client()
-			if err != nil {
-				t.Fatal(err)
-			}
-			return client
-		}
-		own, forClients := Key{Protocol: "data"}, Key{Protocol: "data", ForClients: true}
-		first := client(own)
-		if client(own) != first || client(forClients) == first || p.dials.Load() != 3 {
-			t.Errorf("got %d dials, want one for each key and one for the heartbeat", p.dials.Load())
-		}
-		p.list(Failed)
-		started := time.Now()
-		if _, err := first.Call(t.Context(), 0, nil); !errors.Is(err, rpc.ErrClosed) || time.Since(started) > 0 {
-			t.Errorf("a call to a failed node: got %v after %v", err, time.Since(started))
-		}
-		p.list(Active)
-		if client(own) == first {
-			t.Error("the pool has kept the closed connection")
 		}
 	})
 }

@@ -12,7 +12,7 @@ import (
 
 	"github.com/skshohagmiah/clusterkit/hooks/revocation"
 	"github.com/skshohagmiah/clusterkit/internal/auth/access"
-	"github.com/skshohagmiah/clusterkit/internal/transport/pool"
+	"github.com/skshohagmiah/clusterkit/internal/transport/rpcpool"
 	"github.com/skshohagmiah/clusterkit/internal/util/tasks"
 	"github.com/skshohagmiah/clusterkit/internal/util/wakeup"
 	"github.com/skshohagmiah/clusterkit/replica/internal/policy"
@@ -321,7 +321,7 @@ func (r *Router) followRoutes() {
 	for r.tasks.Err() == nil {
 		ctx, cancel := context.WithTimeout(r.tasks.Context(), reviewInterval)
 		if err := r.cluster.WaitVersion(ctx, version+1); err != nil {
-			wakeup.Sleep(ctx, pool.RedialDelay)
+			wakeup.Sleep(ctx, rpcpool.RedialDelay)
 		}
 		cancel()
 		routes := r.cluster.Routes()
@@ -341,10 +341,10 @@ func (r *Router) followRoutes() {
 	}
 }
 
-// RefreshRoutes asks for new routes, at most once per pool.RedialDelay.
+// RefreshRoutes asks for new routes, at most once per rpcpool.RedialDelay.
 func (r *Router) RefreshRoutes() {
 	r.mu.Lock()
-	due := time.Since(r.refreshedAt) >= pool.RedialDelay
+	due := time.Since(r.refreshedAt) >= rpcpool.RedialDelay
 	if due {
 		r.refreshedAt = time.Now()
 	}

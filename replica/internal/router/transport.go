@@ -12,6 +12,7 @@ import (
 	"github.com/skshohagmiah/clusterkit/internal/auth/access"
 	"github.com/skshohagmiah/clusterkit/internal/transport/pool"
 	"github.com/skshohagmiah/clusterkit/internal/transport/rpc"
+	"github.com/skshohagmiah/clusterkit/internal/transport/rpcpool"
 	"github.com/skshohagmiah/clusterkit/internal/util/tasks"
 	"github.com/skshohagmiah/clusterkit/internal/util/wakeup"
 	"github.com/skshohagmiah/clusterkit/replica/internal/policy"
@@ -53,6 +54,7 @@ func laneOf(request *protocol.Request) int {
 type poolTransport struct {
 	cluster Cluster
 	pool    *pool.Pool
+	conns   *rpcpool.Set
 	tasks   *tasks.Group
 	// separateClients sends the requests of clients on connections of their own. Nodes set it.
 	separateClients bool
@@ -64,7 +66,10 @@ type poolTransport struct {
 }
 
 func newPoolTransport(cluster Cluster, peers *pool.Pool, group *tasks.Group) *poolTransport {
-	return &poolTransport{cluster: cluster, pool: peers, tasks: group, routesChanged: make(chan struct{})}
+	return &poolTransport{
+		cluster: cluster, pool: peers, conns: rpcpool.New(peers, access.TableProtocol), tasks: group,
+		routesChanged: make(chan struct{}),
+	}
 }
 
 // newClientPool returns the pool of a program outside the cluster. Its routes say only whether a node is active.
@@ -82,8 +87,8 @@ var errRoutesChanged = errors.New("the routes changed during the dial")
 
 // connect returns the client for a node. It waits for a dial until the routes change.
 func (p *poolTransport) connect(ctx context.Context, node string) (*rpc.Client, error) {
-	key := pool.Key{Protocol: access.TableProtocol, ForClients: p.separateClients && policy.IsForClient(ctx)}
-	shared, err := pool.Share(p.pool, node, key, rpc.NewClient)
+	key := rpcpool.Key{NodeID: node, ForClients: p.separateClients && policy.IsForClient(ctx)}
+	shared, err := p.conns.Get(key)
 	if err != nil {
 		return nil, err
 	}
@@ -134,7 +139,7 @@ func (p *poolTransport) Review(routes Routes) (waiting bool) {
 	p.mu.Unlock()
 	p.pool.Review()
 
-	for _, shared := range pool.AllShared[*rpc.Client](p.pool, access.TableProtocol) {
+	for _, shared := range p.conns.All() {
 		node := shared.NodeID
 		client, _ := shared.Client()
 		if client == nil {
