@@ -109,10 +109,7 @@ func New(c *config.Config) *Node {
 	n.ports = listen.New(c, n.logger)
 	n.ctx, n.cancel = context.WithCancelCause(context.Background())
 	n.stop.init(n.ctx)
-	n.Stores = &Stores{
-		config: c, logger: n.logger, lifecycle: &n.lifecycle, member: &n.member,
-		positions: &n.positions,
-	}
+	n.Stores = &Stores{config: c, logger: n.logger, lifecycle: &n.lifecycle, positions: &n.positions}
 	n.Operator = operator.New(c, &n.Ownership, n.member.proposer, n.Stores.attachedTables)
 	n.Readiness = &lifecycle.Readiness{
 		Config: c, Logger: n.logger, Lifetime: n.ctx, Tracker: &n.lifecycle,

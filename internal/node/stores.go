@@ -39,7 +39,6 @@ type Stores struct {
 	config    *config.Config
 	logger    *slog.Logger
 	lifecycle *lifecycle.Tracker
-	member    *memberSlot
 	positions *report.Positions
 
 	hooks atomic.Uint32 // see declaredHooks
@@ -53,7 +52,6 @@ type Stores struct {
 	tablesOnDisk  bool                   // the value of topology.Node.TablesOnDisk
 	tableReplicas tablehost.Replicas     // nil without tables
 	declarations  []fsm.TableDeclaration // nil without tables
-	rebuild       *tableRebuild          // nil unless the table store is damaged
 }
 
 // declaredHooks returns the value of topology.Node.Hooks.

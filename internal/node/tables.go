@@ -2,7 +2,6 @@ package node
 
 import (
 	"context"
-	"errors"
 	"log/slog"
 	"net"
 	"time"
@@ -112,6 +111,19 @@ func (h tableHost) ReportDamage(ctx context.Context, damaged, stopped map[int]bo
 	return h.Operator.Operate(ctx, cmds...)
 }
 
+// RequestRebuild implements tablehost.Host.
+func (h tableHost) RequestRebuild(ctx context.Context) error {
+	m := h.member.Load()
+	if m == nil {
+		return tablehost.ErrNoCluster
+	}
+	err := m.membership.RequestRebuild(ctx)
+	if err != nil && ctx.Err() == nil {
+		m.membership.RegistrationError.Store(new("its table store is damaged: " + err.Error()))
+	}
+	return err
+}
+
 // Attach implements tablehost.Node.
 func (h tableHost) Attach(create func(tablehost.Host) tablehost.Service) (tablehost.Service, error) {
 	return h.Stores.attachTables(func() tablehost.Service { return create(h) })
@@ -200,7 +212,7 @@ func (s *Stores) attachTables(create func() tablehost.Service) (tablehost.Servic
 		return nil, err
 	}
 	s.tables = create()
-	s.stores = append(s.stores, localStore{name: topology.TableStore, open: s.openTables, run: s.runTables})
+	s.stores = append(s.stores, localStore{name: topology.TableStore, open: s.openTables, run: s.tables.Run})
 	return s.tables, nil
 }
 
@@ -217,15 +229,16 @@ func (s *Stores) openTables() (err error) {
 		DataDir: o.DataDir, Volatile: o.Storage == topology.StorageVolatile,
 		Logger: s.logger, TracerProvider: o.TracerProvider,
 	})
-	if errors.Is(err, tablehost.ErrStoreDamaged) {
-		s.rebuild = &tableRebuild{damage: err, opened: make(chan struct{})}
-		s.tableReplicas = s.rebuild
-		err = nil // runTables continues.
-	}
 	s.declarations = s.attachedTables().Declarations()
 	s.positions.Tables = s.tableReplicas
 	s.positions.DurableTables = o.Storage == topology.StorageDurable
 	return err
+}
+
+// awaitOpen waits until all stores are open. It returns false if ctx is done first.
+func (s *Stores) awaitOpen(ctx context.Context) bool {
+	tables := s.attachedTables()
+	return tables == nil || tables.AwaitOpen(ctx)
 }
 
 // collect sends the metrics of the caches and the tables.

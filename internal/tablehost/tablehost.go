@@ -28,8 +28,8 @@ var (
 	ErrStopped  = ownership.ErrStopped
 )
 
-// ErrStoreDamaged means that the table store cannot be opened, because it has lost data.
-var ErrStoreDamaged = errors.New("the table store cannot be opened")
+// ErrNoCluster means that RequestRebuild has no cluster to ask yet.
+var ErrNoCluster = errors.New("the node cannot find its cluster")
 
 // Config holds the node's options that tables use, with their defaults filled in.
 type Config struct {
@@ -46,11 +46,11 @@ type Service interface {
 	TestControls
 
 	// Open recovers the local replicas. The node has locked DataDir, and has not joined its cluster yet.
-	// After ErrStoreDamaged, the node must call Rebuild.
+	// If the store is damaged, Open succeeds, and Run replaces the store once the cluster has approved that.
 	Open(Config) (Replicas, error)
-	// Rebuild calls approve, which may block. If that succeeds, Rebuild sets the damaged store aside, and completes
-	// Open with an empty one. After an error, the service is closed.
-	Rebuild(approve func() error) (Replicas, error)
+	// AwaitOpen waits until the node may register and use the result of Open, which must have returned. It blocks only
+	// while Run replaces a damaged store, and then returns false if ctx is done first.
+	AwaitOpen(ctx context.Context) bool
 	// Declarations returns the tables for the node's registration. Open must have returned.
 	Declarations() []fsm.TableDeclaration
 	// Run serves the tables until ctx is done, and then closes their files. An error stops the node.
@@ -154,6 +154,8 @@ type Control interface {
 	// ReportDamage reports damage or repairs in this node's replicas, and new values of their MachineStopped, by
 	// partition index. It waits until this node has applied the change.
 	ReportDamage(ctx context.Context, damaged, stopped map[int]bool) error
+	// RequestRebuild proposes fsm.RebuildTables once. The node need not be registered.
+	RequestRebuild(ctx context.Context) error
 	// Operate commits commands, and waits until this node has applied them.
 	Operate(ctx context.Context, commands ...fsm.Command) error
 }

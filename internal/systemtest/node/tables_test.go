@@ -27,6 +27,7 @@ type fakeTables struct {
 }
 
 func (f *fakeTables) Open(tablehost.Config) (tablehost.Replicas, error) { return f, nil }
+func (f *fakeTables) AwaitOpen(context.Context) bool                    { return true }
 func (f *fakeTables) Declarations() []fsm.TableDeclaration              { return nil }
 func (f *fakeTables) AdjustForTests(func() time.Duration, uint64)       {}
 func (f *fakeTables) Run(context.Context) error                         { return nil }

@@ -13,7 +13,6 @@ import (
 
 	"github.com/puzpuzpuz/xsync/v4"
 
-	"github.com/skshohagmiah/clusterkit/internal/tablehost"
 	"github.com/skshohagmiah/clusterkit/internal/topology"
 	"github.com/skshohagmiah/clusterkit/internal/util/fsutil"
 	"github.com/skshohagmiah/clusterkit/internal/util/switches"
@@ -38,6 +37,9 @@ const (
 	maxConcurrentMemberships = 64
 )
 
+// ErrStoreDamaged means that the table store cannot be opened, because it has lost data.
+var ErrStoreDamaged = errors.New("the table store cannot be opened")
+
 // Dir returns the directory in which a node keeps its tables.
 func Dir(dataDir string) string { return filepath.Join(dataDir, topology.TableStore) }
 
@@ -46,13 +48,13 @@ func markerPath(dataDir string) string { return filepath.Join(dataDir, "stores",
 
 // Open recovers the node's tables from disk, and opens its listeners.
 // After it has succeeded, the caller must call Run. If files are lost or damaged, the error matches
-// tablehost.ErrStoreDamaged and names the file.
+// ErrStoreDamaged and names the file.
 func Open(config Config) (s *Server, err error) {
 	if err = checkDir(config); err == nil {
 		s, err = newServer(config)
 	}
 	if err != nil && isDamage(err) {
-		return nil, fmt.Errorf("%w: %w", tablehost.ErrStoreDamaged, err)
+		return nil, fmt.Errorf("%w: %w", ErrStoreDamaged, err)
 	}
 	return s, err
 }

@@ -8,7 +8,6 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/skshohagmiah/clusterkit/internal/tablehost"
 	"github.com/skshohagmiah/clusterkit/internal/topology"
 	"github.com/skshohagmiah/clusterkit/raftstore/fsm"
 	"github.com/skshohagmiah/clusterkit/replica/internal/protocol"
@@ -92,7 +91,7 @@ func TestOpen_RefusesALostLog(t *testing.T) {
 
 		_, err := f.open(nodeA)
 
-		if !errors.Is(err, tablehost.ErrStoreDamaged) || !strings.Contains(err.Error(), "segment-0.wal") {
+		if !errors.Is(err, ErrStoreDamaged) || !strings.Contains(err.Error(), "segment-0.wal") {
 			t.Errorf("Open = %v, want damage that names the file", err)
 		}
 	})

@@ -102,6 +102,7 @@ type Service struct {
 	counters        *stats.Counters
 	reporter        *stats.Reporter
 	backups         *backup.Manager
+	rebuild         *tableRebuild // nil unless the table store is damaged
 }
 
 func newService(node tablehost.Host) *Service {
@@ -157,17 +158,9 @@ func (s *Service) Open(nodeOptions tablehost.Config) (tablehost.Replicas, error)
 	defer s.mu.Unlock()
 	s.opened = true
 	err := s.open(nodeOptions)
-	if errors.Is(err, tablehost.ErrStoreDamaged) {
-		return nil, err
-	}
-	return s.finishOpen(err)
-}
-
-// Rebuild implements tablehost.Service.
-func (s *Service) Rebuild(approve func() error) (tablehost.Replicas, error) {
-	err := approve()
-	if err == nil {
-		err = s.openServer(server.Rebuild)
+	if errors.Is(err, server.ErrStoreDamaged) {
+		s.rebuild = &tableRebuild{damage: err, opened: make(chan struct{})}
+		return s.rebuild, nil // Run continues.
 	}
 	return s.finishOpen(err)
 }
@@ -276,6 +269,11 @@ func (s *Service) closeListeners() {
 
 // Run implements tablehost.Service.
 func (s *Service) Run(ctx context.Context) error {
+	if s.rebuild != nil {
+		if err := s.replaceDamagedStore(ctx); err != nil {
+			return err
+		}
+	}
 	for _, listener := range s.listeners {
 		s.tasks.Go(func() { s.accept(listener, s.ServeConn) })
 	}

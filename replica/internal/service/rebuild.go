@@ -1,4 +1,4 @@
-package node
+package service
 
 import (
 	"context"
@@ -9,6 +9,7 @@ import (
 	"github.com/skshohagmiah/clusterkit/internal/tablehost"
 	"github.com/skshohagmiah/clusterkit/internal/topology"
 	"github.com/skshohagmiah/clusterkit/internal/util/wakeup"
+	"github.com/skshohagmiah/clusterkit/replica/internal/server"
 )
 
 const (
@@ -29,22 +30,23 @@ type tableRebuild struct {
 	damage error
 }
 
-// runTables serves the tables. It first replaces a damaged store.
-func (s *Stores) runTables(ctx context.Context) error {
-	tables := s.attachedTables()
-	if s.rebuild != nil {
-		replicas, err := tables.Rebuild(func() error { return s.awaitRebuildApproval(ctx) })
-		if err != nil {
-			return fmt.Errorf("clusterkit: %w", err)
-		}
-		s.rebuild.Replicas = replicas
-		close(s.rebuild.opened)
+// replaceDamagedStore waits for the cluster's approval, sets the damaged store aside, and completes Open with an
+// empty one. After an error, the service is closed.
+func (s *Service) replaceDamagedStore(ctx context.Context) error {
+	err := s.awaitRebuildApproval(ctx)
+	if err == nil {
+		err = s.openServer(server.Rebuild)
 	}
-	return tables.Run(ctx)
+	s.rebuild.Replicas, err = s.finishOpen(err)
+	if err != nil {
+		return fmt.Errorf("clusterkit: %w", err)
+	}
+	close(s.rebuild.opened)
+	return nil
 }
 
-// awaitOpen waits until all stores are open. It returns false if ctx is done first.
-func (s *Stores) awaitOpen(ctx context.Context) bool {
+// AwaitOpen implements tablehost.Service.
+func (s *Service) AwaitOpen(ctx context.Context) bool {
 	if s.rebuild == nil {
 		return true
 	}
@@ -57,24 +59,19 @@ func (s *Stores) awaitOpen(ctx context.Context) bool {
 }
 
 // awaitRebuildApproval returns nil once the cluster has confirmed that the damaged store holds no last copy.
-func (s *Stores) awaitRebuildApproval(ctx context.Context) error {
+func (s *Service) awaitRebuildApproval(ctx context.Context) error {
 	s.logger.Error("the table store cannot be opened; checking whether the other replicas have its data",
 		"error", s.rebuild.damage, "timeout", rebuildTimeout.String())
 	ctx, cancel := context.WithTimeout(ctx, rebuildTimeout)
 	defer cancel()
-	obstacle := errors.New("the node cannot find its cluster")
+	obstacle := tablehost.ErrNoCluster
 	for !errors.Is(obstacle, topology.ErrInvalid) && wakeup.Sleep(ctx, rebuildRetryInterval) {
-		m := s.member.Load()
-		if m == nil {
-			continue
-		}
-		err := m.membership.RequestRebuild(ctx)
+		err := s.node.RequestRebuild(ctx)
 		if err == nil {
 			return nil
 		}
 		if ctx.Err() == nil {
 			obstacle = err
-			m.membership.RegistrationError.Store(new("its table store is damaged: " + err.Error()))
 		}
 	}
 	return fmt.Errorf("%w; it may hold the last copy of some keys, so the node keeps it (%v): "+
@@ -82,5 +79,5 @@ func (s *Stores) awaitRebuildApproval(ctx context.Context) error {
 		`to accept the loss instead, run "clusterkit remove %s --force" and start this node again; `+
 		`if that command finds no leader without this node, first run "clusterkit recover" on an intact one; `+
 		"if no node can start, move each DataDir away, start with an empty DataDir and restore a backup",
-		s.rebuild.damage, obstacle, s.config.NodeID)
+		s.rebuild.damage, obstacle, s.nodeID)
 }
