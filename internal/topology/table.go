@@ -165,7 +165,7 @@ func checkFields(stored, declared []string) error {
 	}
 	if len(removed) == len(stored) && len(added) > 0 {
 		return fmt.Errorf("the table has the fields %s, but this program has only others: %s",
-			listFields(stored), listFields(declared))
+			ListFields(stored), ListFields(declared))
 	}
 	return nil
 }
@@ -204,37 +204,11 @@ func (f TableFormat) fieldsByParent() map[string][]string {
 	return fields
 }
 
-func listFields(paths []string) string {
+// ListFields joins the positions of fields for a message. It omits the end of a long list.
+func ListFields(paths []string) string {
 	const maxListed = 5
 	if len(paths) > maxListed {
 		return fmt.Sprintf("%s and %d more", strings.Join(paths[:maxListed], ", "), len(paths)-maxListed)
 	}
 	return strings.Join(paths, ", ")
-}
-
-// Differences describes how the Options and the Format of an accepted declaration differ from the record.
-// Each element is one sentence with both settings. The result is nil if there is no difference.
-func (t *Table) Differences(declared Table) []string {
-	var differences []string
-	compare := func(setting string, recorded, declared any) {
-		if recorded != declared {
-			differences = append(differences,
-				fmt.Sprintf("%s is %v in the table, but %v in the program", setting, recorded, declared))
-		}
-	}
-	compare("TTL", t.Options.TTL, declared.Options.TTL)
-	compare("PrimaryOnly", t.Options.PrimaryOnly, declared.Options.PrimaryOnly)
-	compare("WallClockTTL", t.Options.WallClockTTL, declared.Options.WallClockTTL)
-	var missing []string
-	for _, path := range slices.Sorted(maps.Keys(t.Format.Kinds)) {
-		if kind, shared := declared.Format.Kinds[path]; shared {
-			compare(path, t.Format.Kinds[path], kind)
-		} else {
-			missing = append(missing, path)
-		}
-	}
-	if len(missing) > 0 {
-		differences = append(differences, "the table has "+listFields(missing)+", which the program ignores")
-	}
-	return differences
 }

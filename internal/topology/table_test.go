@@ -1,10 +1,8 @@
 package topology
 
 import (
-	"slices"
 	"strings"
 	"testing"
-	"time"
 )
 
 // parseFormat parses a codec that is followed by pairs of a position and its kind.
@@ -39,26 +37,5 @@ func TestTableFormat_CheckReader(t *testing.T) {
 		if (err == nil) != (tc.want == "") || (err != nil && !strings.Contains(err.Error(), tc.want)) {
 			t.Errorf("%s: got %v, want %q", tc.name, err, tc.want)
 		}
-	}
-}
-
-func TestTable_Differences(t *testing.T) {
-	t.Parallel()
-	recorded := Table{Format: parseFormat("cbor value.A=int32 value.B=bool"), Options: TableOptions{TTL: time.Hour}}
-	if got := recorded.Differences(recorded); got != nil {
-		t.Errorf("the record differs from itself: %q", got)
-	}
-	got := recorded.Differences(Table{
-		Format: parseFormat("cbor value.A=int64"), Options: TableOptions{PrimaryOnly: true, WallClockTTL: true},
-	})
-	want := []string{
-		"TTL is 1h0m0s in the table, but 0s in the program",
-		"PrimaryOnly is false in the table, but true in the program",
-		"WallClockTTL is false in the table, but true in the program",
-		"value.A is int32 in the table, but int64 in the program",
-		"the table has value.B, which the program ignores",
-	}
-	if !slices.Equal(got, want) {
-		t.Errorf("got %q, want %q", got, want)
 	}
 }

@@ -9,6 +9,7 @@ import (
 
 	"github.com/skshohagmiah/clusterkit/internal/topology"
 	"github.com/skshohagmiah/clusterkit/replica/internal/protocol"
+	"github.com/skshohagmiah/clusterkit/replica/internal/stats"
 	"github.com/skshohagmiah/clusterkit/replica/internal/tablestate"
 )
 
@@ -212,7 +213,7 @@ func (s *Service) reviewDeclarations() {
 		if declared == nil {
 			continue
 		}
-		if differences := recorded.Differences(declared.Table); len(differences) > 0 {
+		if differences := stats.Differences(recorded, declared.Table); len(differences) > 0 {
 			s.logger.Warn("a table's declaration differs from its record; "+
 				`the recorded options apply until "clusterkit table alter" changes them`,
 				"table", recorded.Name, "differences", strings.Join(differences, "; "))

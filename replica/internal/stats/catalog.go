@@ -91,7 +91,7 @@ func (r *Reporter) differences(name string) []string {
 	if recorded == nil || !isDeclared {
 		return nil
 	}
-	return recorded.Differences(declared)
+	return Differences(recorded, declared)
 }
 
 // confirmRetryInterval is the delay before AwaitCatalog asks a node again.
