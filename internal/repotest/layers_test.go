@@ -107,7 +107,7 @@ var layers = []layer{
 		"transport/streams  transport/tunnel  transport/jsonstream",
 		"auth/...",
 		"transport/connlimit  transport/dial  transport/rawconn  transport/timelimit",
-		"transport/netutil  transport/keyed",
+		"transport/netutil  transport/keyed  util/fstree",
 		"util/fsutil  util/guard  util/logfilter  util/resources  util/sanitize  " +
 			"util/switches  util/tasks  util/wakeup",
 	}},

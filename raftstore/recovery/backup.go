@@ -8,6 +8,7 @@ import (
 	"path/filepath"
 	"time"
 
+	"github.com/skshohagmiah/clusterkit/internal/util/fstree"
 	"github.com/skshohagmiah/clusterkit/internal/util/fsutil"
 	"github.com/skshohagmiah/clusterkit/raftstore/internal/disk"
 )
@@ -51,7 +52,7 @@ func copyRaftFiles(dir, to string) error {
 	if err := copySnapshots(filepath.Join(dir, disk.SnapshotDir), filepath.Join(to, disk.SnapshotDir)); err != nil {
 		return err
 	}
-	return fsutil.SyncTree(to)
+	return fstree.Sync(to)
 }
 
 func copySnapshots(from, to string) error {

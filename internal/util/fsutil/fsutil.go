@@ -67,43 +67,6 @@ func WriteDurably(path string, b []byte) error {
 	return Rename(tmp, path)
 }
 
-// MkdirAllDurably creates a directory and its missing parents, so that they survive a crash. path must be clean.
-func MkdirAllDurably(path string) error {
-	parent := filepath.Dir(path)
-	if _, err := os.Stat(path); !errors.Is(err, os.ErrNotExist) || parent == path {
-		return err
-	}
-	if err := MkdirAllDurably(parent); err != nil {
-		return err
-	}
-	if err := os.MkdirAll(path, 0o700); err != nil {
-		return err
-	}
-	return SyncDir(parent)
-}
-
-// SyncTree makes dir and everything below it durable.
-func SyncTree(dir string) error {
-	return filepath.WalkDir(dir, func(path string, entry fs.DirEntry, err error) error {
-		switch {
-		case err != nil:
-			return err
-		case entry.IsDir():
-			return SyncDir(path)
-		}
-		// Windows syncs only a file that is open for writing.
-		return openAndSync(path, os.O_WRONLY)
-	})
-}
-
-func openAndSync(path string, flag int) error {
-	file, err := os.OpenFile(path, flag, 0) //#nosec G304 -- the caller chooses the path
-	if err != nil {
-		return err
-	}
-	return errors.Join(file.Sync(), file.Close())
-}
-
 // IsDiskFull reports whether err was caused by a full disk or an exhausted quota. It also compares text, because
 // bbolt and Raft format the errors of system calls without wrapping them.
 func IsDiskFull(err error) bool {

@@ -63,7 +63,7 @@ func TestRename_ReplacesFilesAndMovesDirectories(t *testing.T) {
 	for _, name := range []string{"old", "new"} {
 		must(t, os.WriteFile(filepath.Join(dir, name), []byte(name), 0o600))
 	}
-	must(t, SyncTree(dir))
+	must(t, SyncDir(dir))
 	must(t, Rename(filepath.Join(dir, "new"), filepath.Join(dir, "old")))
 	must(t, Rename(dir, moved))
 	if got, err := os.ReadFile(filepath.Join(moved, "old")); string(got) != "new" {

@@ -36,15 +36,6 @@ func IsPrivate(file *os.File) (bool, error) {
 	return ok && int64(stat.Uid) == int64(os.Geteuid()) && info.Mode()&other == 0, nil
 }
 
-// StoredBytes returns the length of a file, or its space on disk if that is less, as it is for a sparse file.
-func StoredBytes(info fs.FileInfo) int64 {
-	const blockBytes = 512 // The unit of st_blocks does not depend on the file system; see stat(2).
-	if stat, ok := info.Sys().(*syscall.Stat_t); ok {
-		return min(info.Size(), stat.Blocks*blockBytes)
-	}
-	return info.Size()
-}
-
 // TryLock takes an exclusive lock on a file, or fails if another open file holds it. Release the lock with
 // CloseLocked. Ending the process releases it too.
 func TryLock(file *os.File) error {
@@ -59,7 +50,13 @@ func CloseLocked(file *os.File) error {
 }
 
 // SyncDir makes the entries of a directory durable.
-func SyncDir(path string) error { return openAndSync(path, os.O_RDONLY) }
+func SyncDir(path string) error {
+	dir, err := os.Open(path) //#nosec G304 -- the caller chooses the path
+	if err != nil {
+		return err
+	}
+	return errors.Join(dir.Sync(), dir.Close())
+}
 
 // Rename renames a file or directory, and returns when the new name is durable. It replaces an existing file.
 // Close both files first, because Windows cannot rename an open file.

@@ -101,9 +101,6 @@ func IsPrivate(file *os.File) (bool, error) {
 	return true, nil
 }
 
-// StoredBytes returns the length of a file. Windows allocates all of it, unless the file is marked as sparse.
-func StoredBytes(info fs.FileInfo) int64 { return info.Size() }
-
 // TryLock takes an exclusive lock on a file, or fails if another open file holds it. Closing the file or
 // ending the process releases the lock.
 func TryLock(file *os.File) error {

@@ -8,7 +8,7 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/skshohagmiah/clusterkit/internal/util/fsutil"
+	"github.com/skshohagmiah/clusterkit/internal/util/fstree"
 	"github.com/skshohagmiah/clusterkit/internal/util/guard"
 	"github.com/skshohagmiah/clusterkit/replica/internal/machine/statedir"
 )
@@ -100,7 +100,7 @@ func (t *temps) verify(path string, header *statedir.Header) error {
 	if _, err := t.tryOpen(path, header); err != nil {
 		return err
 	}
-	return fsutil.SyncTree(path)
+	return fstree.Sync(path)
 }
 
 // extract writes an archive durably into a temporary directory. The caller owns that even after an error.
@@ -121,7 +121,7 @@ func (t *temps) extract(r io.Reader) (temp string, header statedir.Header, err e
 	if err := statedir.Extract(countingReader{Reader: r, count: &t.extracted}, header.Files, temp); err != nil {
 		return temp, header, err
 	}
-	return temp, header, fsutil.SyncTree(temp)
+	return temp, header, fstree.Sync(temp)
 }
 
 // countingReader adds the bytes that it reads to count.

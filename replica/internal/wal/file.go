@@ -7,6 +7,7 @@ import (
 	"os"
 	"path/filepath"
 
+	"github.com/skshohagmiah/clusterkit/internal/util/fstree"
 	"github.com/skshohagmiah/clusterkit/internal/util/fsutil"
 )
 
@@ -47,7 +48,7 @@ func (d *osDirectory) exists(name string) (bool, error) {
 }
 
 func (d *osDirectory) create(name string, prefix []byte, size int64) error {
-	if err := fsutil.MkdirAllDurably(filepath.Clean(d.path)); err != nil {
+	if err := fstree.MkdirAllDurably(filepath.Clean(d.path)); err != nil {
 		return err
 	}
 	//#nosec G304 -- the operator chooses the directory

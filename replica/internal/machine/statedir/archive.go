@@ -15,7 +15,7 @@ import (
 
 	"github.com/cespare/xxhash/v2"
 
-	"github.com/skshohagmiah/clusterkit/internal/util/fsutil"
+	"github.com/skshohagmiah/clusterkit/internal/util/fstree"
 	"github.com/skshohagmiah/clusterkit/internal/version"
 	"github.com/skshohagmiah/clusterkit/replica/internal/machine/verdict"
 )
@@ -151,7 +151,7 @@ func Size(dir string) (total int64) {
 			return nil
 		}
 		if info, err := entry.Info(); err == nil {
-			total += fsutil.StoredBytes(info)
+			total += fstree.StoredBytes(info)
 		}
 		return nil
 	})

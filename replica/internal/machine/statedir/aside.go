@@ -10,6 +10,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/skshohagmiah/clusterkit/internal/util/fstree"
 	"github.com/skshohagmiah/clusterkit/internal/util/fsutil"
 )
 
@@ -30,7 +31,7 @@ func (d *Dir) SetAside(reason string) error {
 	}
 	for _, name := range names {
 		path := filepath.Join(d.asidePath(name), reasonName)
-		err = errors.Join(err, fsutil.MkdirAllDurably(d.asidePath(name)))
+		err = errors.Join(err, fstree.MkdirAllDurably(d.asidePath(name)))
 		reasons, _ := os.ReadFile(path) //#nosec G304 -- the path is within DataDir, and need not exist
 		if !strings.Contains(string(reasons), reason) {
 			err = errors.Join(err, fsutil.WriteDurably(path, fmt.Appendln(reasons, reason)))
@@ -52,7 +53,7 @@ func (d *Dir) SetCopyAside(temp string, manifest *Manifest, reason string) error
 		return err
 	}
 	aside := &Dir{path: d.path, manifest: &copied}
-	if err := errors.Join(fsutil.SyncTree(temp), aside.SetAside(reason)); err != nil {
+	if err := errors.Join(fstree.Sync(temp), aside.SetAside(reason)); err != nil {
 		return err
 	}
 	return fsutil.Rename(temp, target)

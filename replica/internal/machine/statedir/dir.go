@@ -21,6 +21,7 @@ import (
 	"path/filepath"
 	"strings"
 
+	"github.com/skshohagmiah/clusterkit/internal/util/fstree"
 	"github.com/skshohagmiah/clusterkit/internal/util/fsutil"
 )
 
@@ -131,7 +132,7 @@ func (d *Dir) StatePath() string { return filepath.Join(d.path, d.manifest.Dir) 
 // NewTemp creates an empty directory inside the Dir at path, which another goroutine may be using. The caller passes
 // the result to Commit or deletes it. Otherwise the next Open does.
 func NewTemp(path string) (string, error) {
-	if err := fsutil.MkdirAllDurably(path); err != nil {
+	if err := fstree.MkdirAllDurably(path); err != nil {
 		return "", err
 	}
 	return os.MkdirTemp(path, tempPrefix)
