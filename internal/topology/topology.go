@@ -156,12 +156,6 @@ func (t *Topology) KeeperCount() int {
 	return countFunc(t.Nodes, (*Node).CanKeepReplicas)
 }
 
-// OwnerCount returns the number of nodes that hold replicas or may get some, whether they are active or down. It takes
-// O(nodes + partitions) time.
-func (t *Topology) OwnerCount() int {
-	return len(t.Nodes) - len(t.DatalessNodes())
-}
-
 // ActiveInSync returns the number of in-sync replicas of p that are on active nodes.
 func (t *Topology) ActiveInSync(p *Partition) int {
 	return countFunc(p.Replicas, func(r Replica) bool { return r.State == ReplicaInSync && t.Active(r.Node) })

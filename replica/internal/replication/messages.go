@@ -55,7 +55,7 @@ func (n *Node) peer(id string) *peer {
 func (n *Node) updatePeers() {
 	n.lag.SetTopology(n.topology)
 	n.copies.SetTopology(n.topology, n.config.NodeID)
-	n.owners = max(1, n.topology.OwnerCount())
+	n.owners = max(1, countOwners(n.topology))
 	n.rounds.SetFullyReplicated(n.owners <= n.topology.Config.ReplicationFactor)
 	n.peerOrder = slices.DeleteFunc(n.peerOrder, func(id string) bool {
 		hasLeft := n.topology.Node(id) == nil
@@ -69,6 +69,10 @@ func (n *Node) updatePeers() {
 		n.peer(other.ID)
 	}
 }
+
+// countOwners returns the number of nodes that hold replicas or may get some, whether they are active or down. It takes
+// O(nodes + partitions) time.
+func countOwners(t *topology.Topology) int { return len(t.Nodes) - len(t.DatalessNodes()) }
 
 func (n *Node) wakePeer(peer *peer) {
 	if !peer.notified {

@@ -119,7 +119,7 @@ type Node struct {
 	peers      map[string]*peer
 	// peerOrder has the keys of peers in a deterministic order.
 	peerOrder []string
-	// owners is the number of nodes that share the room in each log: Topology.OwnerCount, and at least 1.
+	// owners is the number of nodes that share the room in each log: countOwners, and at least 1.
 	owners int
 
 	wal     walState
