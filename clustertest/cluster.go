@@ -315,7 +315,7 @@ func (c *Cluster[A]) newProcess(i int, seeds []int) (*process[A], error) {
 	c.register(node, nodeIP(i), network)
 	app := c.setup(node)
 	if tables := tablehost.Of(node).Service(); tables != nil {
-		tables.AdjustForTests(c.advancedTime, c.nextBuild())
+		tables.(tableControls).AdjustForTests(c.advancedTime, c.nextBuild())
 	}
 	return &process[A]{node: node, app: app, network: network, dataDir: options.DataDir}, nil
 }

@@ -209,7 +209,7 @@ func (c *Cluster[A]) advanceClock(partition int, d time.Duration) {
 				continue
 			}
 			var ok bool
-			if committed, ok = tables.AdvanceClock(partition, d); ok {
+			if committed, ok = tables.(tableControls).AdvanceClock(partition, d); ok {
 				return nil
 			}
 		}

@@ -60,18 +60,6 @@ type OwnStore interface {
 	Counts() map[string]uint64
 }
 
-// TestControls is the part of a Service that package clustertest uses. The interface lets that package control
-// tables without importing them, so a test of a program without tables does not link pebble.
-type TestControls interface {
-	// AdjustForTests makes the service open faster and ignore the load of the machine. The service adds the result
-	// of wallClockOffset, which must not block, to the wall clock of TTLs. build replaces the hash of the binary.
-	// Call it before Open.
-	AdjustForTests(wallClockOffset func() time.Duration, build uint64)
-	// AdvanceClock adds d to the clock of a partition. ok is false if this node cannot append to the partition's
-	// log. Otherwise committed reports whether the new time would survive a failover.
-	AdvanceClock(partition int, d time.Duration) (committed func() bool, ok bool)
-}
-
 // Liveness tells how long the cluster cannot pass the work of a node on to another.
 type Liveness interface {
 	// WorkRemaining returns how long the work of a registration, which is a Node.StateIndex, may continue: until

@@ -43,8 +43,6 @@ type Config struct {
 // Service is what a node needs from its tables. The node calls Open and Run once. It calls the other methods
 // concurrently and at any time, even before Open.
 type Service interface {
-	TestControls
-
 	// Open recovers the local replicas. The node has locked DataDir, and has not joined its cluster yet.
 	// If the store is damaged, Open succeeds, and Run replaces the store once the cluster has approved that.
 	Open(Config) (Replicas, error)

@@ -35,6 +35,8 @@ func (f *fakeTables) ReadyObstacle() string                             { return
 func (f *fakeTables) MachineProblems() []topology.ServiceProblem        { return nil }
 func (f *fakeTables) SplitObstacle() string                             { return "" }
 
+func (f *fakeTables) AdvanceClock(int, time.Duration) (func() bool, bool) { return nil, false }
+
 func (f *fakeTables) Position(context.Context, int, uint64) (last, committed topology.Position, err error) {
 	return topology.Position{Known: true}, topology.Position{}, nil
 }

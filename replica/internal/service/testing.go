@@ -9,7 +9,7 @@ import (
 	"github.com/skshohagmiah/clusterkit/replica/internal/server"
 )
 
-// AdjustForTests implements tablehost.TestControls.
+// AdjustForTests implements clustertest.tableControls.
 func (s *Service) AdjustForTests(wallClockOffset func() time.Duration, build uint64) {
 	s.testBuild = cmp.Or(s.testBuild, build)
 	s.AdjustServer(server.AdjustForTests)
@@ -22,7 +22,7 @@ func (s *Service) SetBuild(build uint64) { s.testBuild = build }
 // SetReconcileQueueLimit replaces reconcile.MaxQueuedKeys, so that a test can fill the queue. Call it before Open.
 func (s *Service) SetReconcileQueueLimit(keys int) { s.reconcileQueueLimit = keys }
 
-// AdvanceClock implements tablehost.TestControls.
+// AdvanceClock implements clustertest.tableControls.
 func (s *Service) AdvanceClock(partition int, d time.Duration) (committed func() bool, ok bool) {
 	primary := s.Server()
 	if primary == nil {
