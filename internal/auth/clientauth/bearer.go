@@ -48,6 +48,11 @@ func RetryWithToken(
 			return nil, err
 		}
 	}
+	if req.Method == http.MethodGet && req.URL.Scheme != "https" {
+		// If the connection broke, net/http would repeat the request on a new one, which may lead to another server.
+		// It does not repeat one with a body that it cannot get again, and it sends no empty body.
+		retry.Body, retry.GetBody = io.NopCloser(strings.NewReader("")), nil
+	}
 	retry.Header.Set("Authorization", "Bearer "+token)
 	return client.Do(retry) //#nosec G704 -- the caller chooses the node
 }

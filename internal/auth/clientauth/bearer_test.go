@@ -9,6 +9,7 @@ import (
 	"net/http/httptest"
 	"net/url"
 	"strings"
+	"sync/atomic"
 	"testing"
 )
 
@@ -100,5 +101,33 @@ func TestIsConfidential_AcceptsRemoteHTTPS(t *testing.T) {
 	}
 	if !IsConfidential(http.DefaultClient, req) {
 		t.Errorf("IsConfidential(%s) = false, want true", req.URL)
+	}
+}
+
+// A node dies during a long poll, and another server has its address by the time that the client notices.
+func TestDoWithToken_DoesNotRepeatTheTokenOnANewConnection(t *testing.T) {
+	t.Parallel()
+	var tokensSent atomic.Int32
+	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		if r.Header.Get("Authorization") == "" {
+			w.WriteHeader(http.StatusUnauthorized)
+			return
+		}
+		tokensSent.Add(1)
+		if len(r.TransferEncoding) > 0 {
+			t.Error("the GET request has a body")
+		}
+		panic(http.ErrAbortHandler)
+	}))
+	defer server.Close()
+	request, err := http.NewRequestWithContext(t.Context(), http.MethodGet, server.URL, nil)
+	if err != nil {
+		t.Fatal(err)
+	}
+	if response, err := DoWithToken(server.Client(), request, "token", false); err == nil {
+		_ = response.Body.Close()
+	}
+	if got := tokensSent.Load(); got != 1 {
+		t.Errorf("the token was sent %d times, want once", got)
 	}
 }
