@@ -251,7 +251,8 @@ func (c *ClusterKit) Health() Health {
 
 // Handler returns the HTTP API, so that the application can also mount it in its own server.
 // The handler works before Start and after Stop. It does not limit the connections of
-// unauthenticated clients; run the server with Serve to get that protection.
+// unauthenticated clients; run the server with Serve to get that protection. That server
+// also decides whether the API needs HTTPS, even with Security.Secret.
 func (c *ClusterKit) Handler() http.Handler {
 	return c.node.Handler()
 }

@@ -318,7 +318,7 @@ const (
 // Most clusters need only Secret. The zero value works only for nodes on one machine, which authenticate by proving
 // that they can read each other's DataDir, so they must run as the same OS user. See docs/security.md.
 type Security struct {
-	// Secret is the output of "clusterkit keys generate", and the same on all nodes. A password is refused.
+	// Secret is the output of "clusterkit keys generate", and the same on all nodes. Any other text is refused.
 	// The node derives a certificate authority, the gossip key and the operators' token from it, and issues and renews
 	// its own certificate. Nodes then use mutual TLS, and the HTTP API requires HTTPS. The program's own handlers
 	// require it only with TLS.HTTP. A holder of the secret can act as an operator, and as any node.
@@ -352,8 +352,8 @@ type Security struct {
 	// It has 16 to 512 characters and must be the same on all nodes. Generate one with
 	// "head -c 32 /dev/urandom | base64". Default: none.
 	//
-	// The node also accepts the token of Secret, which "clusterkit keys show" prints, and the one in the file
-	// operator-token in DataDir. The clusterkit command uses that file when it runs on the node's machine.
+	// The node also accepts the token of Secret, which "clusterkit keys show" prints, or without Secret the one in
+	// the file operator-token in DataDir. On the node's machine, the clusterkit command needs only to read DataDir.
 	AuthToken string
 	// Authorize replaces the check of AuthToken and of Secret's token. It returns nil to accept a request. An error
 	// that wraps ErrDenied results in status 403 and any other error in 401, with the error's message.

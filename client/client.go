@@ -247,6 +247,10 @@ func (c *Client) newServiceClient() *http.Client {
 	if transport.TLSClientConfig != nil {
 		transport.TLSClientConfig.NextProtos = nil
 	}
+	if c.opts.secret != nil && c.opts.token != "" {
+		// That certificate names no role, so a node with roles would refuse it without the token.
+		transport.TLSClientConfig.Certificates = nil
+	}
 	return pool
 }
 

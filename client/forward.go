@@ -40,6 +40,9 @@ const (
 // Forwarding needs credentials, such as a token or a client certificate. They and TLS are end to end, so the target
 // authenticates the client itself. A load balancer at the seed address must pass TCP through, or pass on the Upgrade
 // header of plain HTTP/1.1. The check of an advertised address only prevents accidents; HTTPS authenticates the node.
+//
+// A node that stops closes the connections that it forwards, even in a planned restart. Tables then repeat their calls.
+// A request of Transport that is in flight fails with ErrUnknown.
 type Forwarding uint8
 
 const (

@@ -167,9 +167,14 @@ func TestWithSecret_VerifiesAndAuthenticates(t *testing.T) {
 func TestWithSecret_TransportReachesEachKindOfServer(t *testing.T) {
 	t.Parallel()
 	secret := authority.NewSecret()
-	addr := startSecretNode(t, clusterkit.Security{Secret: secret})
-	for service, wantTLS := range map[string]string{"": "true", "plain": "false"} {
-		c, err := client.New([]string{addr}, client.WithSecret(secret), client.WithService(service))
+	const roleToken = "the-token-of-a-role"
+	addr := startSecretNode(t, clusterkit.Security{
+		Secret: secret, Roles: []clusterkit.ClientRole{{Name: "shop", Tokens: []string{roleToken}}},
+	})
+	for _, test := range [][3]string{{"", "", "true"}, {"", roleToken, "true"}, {"plain", "", "false"}} {
+		service, token, wantTLS := test[0], test[1], test[2]
+		c, err := client.New([]string{addr},
+			client.WithSecret(secret), client.WithService(service), client.WithAuthToken(token))
 		if err != nil {
 			t.Fatal(err)
 		}

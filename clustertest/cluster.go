@@ -18,6 +18,7 @@ import (
 
 	"github.com/skshohagmiah/clusterkit"
 	"github.com/skshohagmiah/clusterkit/client"
+	"github.com/skshohagmiah/clusterkit/internal/auth/secret"
 	"github.com/skshohagmiah/clusterkit/internal/tablehost"
 	"github.com/skshohagmiah/clusterkit/internal/testutil/simnet"
 )
@@ -317,7 +318,15 @@ func (c *Cluster[A]) newProcess(i int, seeds []int) (*process[A], error) {
 	if tables := tablehost.Of(node).Service(); tables != nil {
 		tables.(tableControls).AdjustForTests(c.advancedTime, c.nextBuild())
 	}
-	return &process[A]{node: node, app: app, network: network, dataDir: options.DataDir}, nil
+	return &process[A]{node: node, app: app, network: network, authToken: operatorToken(options.Security)}, nil
+}
+
+// operatorToken returns a token that a node with these valid options accepts, or "" if they define none.
+func operatorToken(security clusterkit.Security) string {
+	if secrets, err := secret.Parse(security.Secret); err == nil {
+		return secrets[0].Token()
+	}
+	return security.AuthToken
 }
 
 // nextBuild identifies the binary of a starting node. The first nodes share one, and each later start has its own.

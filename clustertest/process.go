@@ -7,13 +7,10 @@ import (
 	"net"
 	"net/http"
 	"net/http/httptest"
-	"os"
-	"path/filepath"
 	"strings"
 	"sync"
 
 	"github.com/skshohagmiah/clusterkit"
-	"github.com/skshohagmiah/clusterkit/internal/auth/localauth"
 	"github.com/skshohagmiah/clusterkit/internal/tablehost"
 	"github.com/skshohagmiah/clusterkit/internal/testutil/simnet"
 )
@@ -28,7 +25,8 @@ type process[A any] struct {
 	node    *clusterkit.ClusterKit
 	app     A
 	network *processNetwork
-	dataDir string
+	// authToken is the operators' token, if the node has one.
+	authToken string
 }
 
 // leader returns the ID of the Raft leader, or "" if the node knows none.
@@ -54,9 +52,8 @@ func (p *process[A]) hasBackend(ctx context.Context) bool {
 // get decodes a response of the node's HTTP API. An error leaves the result empty.
 func (p *process[A]) get(ctx context.Context, path string, result any) {
 	request := httptest.NewRequestWithContext(ctx, http.MethodGet, "http://localhost"+path, nil)
-	// That token works with all of the program's Security options.
-	if token, err := os.ReadFile(filepath.Join(p.dataDir, localauth.TokenFile)); err == nil {
-		request.Header.Set("Authorization", "Bearer "+strings.TrimSpace(string(token)))
+	if p.authToken != "" {
+		request.Header.Set("Authorization", "Bearer "+p.authToken)
 	}
 	response := httptest.NewRecorder()
 	p.node.Handler().ServeHTTP(response, request)

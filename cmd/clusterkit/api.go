@@ -108,25 +108,39 @@ type tlsFlags struct {
 // usesTLS reports whether the user has given a way to verify nodes.
 func (f tlsFlags) usesTLS() bool { return f.CA != "" || f.hasSecret() }
 
+// usesSecret reports whether the secret verifies nodes, instead of --ca. A flag precedes the environment.
+func (f tlsFlags) usesSecret() bool {
+	isSecretFlag := f.SecretFile != os.Getenv("CLUSTER_SECRET_FILE")
+	isCAFlag := f.CA != "" && f.CA != os.Getenv("CLUSTERKIT_CA")
+	return f.hasSecret() && f.Cert == "" && (isSecretFlag || !isCAFlag)
+}
+
 // tlsConfig returns a configuration that verifies the node role in the server's certificate instead of its host name.
 // It returns nil unless usesTLS. A user who has given a token or a certificate has chosen its role, so the secret makes
-// only other users operators. A flag precedes the environment.
+// only other users operators.
 func (a apiClient) tlsConfig() (*tls.Config, error) {
 	if (a.Cert == "") != (a.Key == "") || (a.Cert != "" && a.CA == "") {
 		return nil, errors.New("incomplete TLS flags: --cert and --key must be used together, and require --ca")
 	}
-	onlyCAIsFlag := a.CA != os.Getenv("CLUSTERKIT_CA") && a.SecretFile == os.Getenv("CLUSTER_SECRET_FILE")
 	switch {
-	case a.CA != "" && (a.Cert != "" || !a.hasSecret() || onlyCAIsFlag):
-		return clientauth.LoadTLS(a.CA, a.Cert, a.Key, a.Domain)
-	case a.hasSecret():
+	case a.usesSecret():
 		secrets, err := a.loadSecrets()
 		if err != nil {
 			return nil, err
 		}
 		return clientauth.DeriveTLS(secrets, a.Token != "" || a.TokenFile != "")
+	case a.CA != "":
+		return clientauth.LoadTLS(a.CA, a.Cert, a.Key, a.Domain)
 	}
 	return nil, nil
+}
+
+// explainDistrust says why a node and this command do not accept each other's certificates, and what to do.
+func (f tlsFlags) explainDistrust() string {
+	if f.usesSecret() {
+		return "does not use this secret: give the command the one that the nodes have"
+	}
+	return "has another authority, or refuses this client: set --ca to its current authority, and check --cert"
 }
 
 // newHTTPClient returns a client with timeouts for every phase except reading the body, which
@@ -237,9 +251,8 @@ func (a apiClient) send(
 		return nil, fmt.Errorf("%s: %w: use HTTPS, run the command on the node's host without a token, "+
 			"or pass --token-in-clear on a trusted network", u.Host, err)
 	}
-	if certs.IsDistrust(err) && a.hasSecret() && a.Cert == "" {
-		return nil, fmt.Errorf("%s does not use this secret: give the command the one that the nodes have (%w)",
-			u.Host, errors.Unwrap(err))
+	if certs.IsDistrust(err) {
+		return nil, fmt.Errorf("%s %s (%w)", u.Host, a.explainDistrust(), errors.Unwrap(err))
 	}
 	if err != nil {
 		var urlErr *url.Error

@@ -226,6 +226,10 @@ func (c *certClientCmd) loadIssuer() (authority.Pair, error) {
 	if !c.hasSecret() {
 		return c.loadCA()
 	}
+	if _, err := c.loadCA(); err == nil {
+		return authority.Pair{}, fmt.Errorf("both the secret and the CA in %s could sign: "+
+			"use another --dir, or remove --secret-file and its variables", c.Dir)
+	}
 	if c.Domain != certrole.DefaultDomain {
 		return authority.Pair{}, errors.New("a cluster with a secret has no domain of its own: remove --domain")
 	}

@@ -60,7 +60,7 @@ type keysCmd struct {
 
 type keysGenerateCmd struct{}
 
-// Run prints 256 random bits in base64.
+// Run prints the secret.
 func (c *keysGenerateCmd) Run(e *env) error {
 	safePrintf(e.stdout, "%s\n", authority.NewSecret())
 	return nil

@@ -56,6 +56,7 @@ func TestSecret_GivesEachUserItsRights(t *testing.T) {
 	other, otherFile := saveOutput(t, "keys", "generate")
 	bothFile := saveText(t, other+secret)
 	_, ca := saveOutput(t, "keys", "show", "ca", "--secret-file", bothFile)
+	_, otherCA := saveOutput(t, "keys", "show", "ca", "--secret-file", otherFile)
 	_, token := saveOutput(t, "keys", "show", "token", "--secret-file", secretFile)
 	_, otherToken := saveOutput(t, "keys", "show", "token", "--secret-file", bothFile)
 	dir := t.TempDir()
@@ -79,6 +80,7 @@ func TestSecret_GivesEachUserItsRights(t *testing.T) {
 		"the secret and a role":   {[]string{"--secret-file", secretFile, "--token", readerToken}, "may not operate"},
 		"another token":           {[]string{"--ca", ca, "--token-file", otherToken}, "invalid token"},
 		"another secret":          {[]string{"--secret-file", otherFile}, "does not use this secret"},
+		"another authority":       {[]string{"--ca", otherCA}, "has another authority"},
 		"a misplaced secret":      {[]string{"--secret-file", strings.TrimSpace(secret)}, "a readable file"},
 		"nothing":                 {nil, "set --secret-file"},
 	} {
@@ -110,5 +112,16 @@ func TestKeysShow_PrintsAllAuthoritiesAndOneToken(t *testing.T) {
 		if code != exitFailed || output != "" {
 			t.Errorf("%v: got exit %d and %q, want a failure without output", flags, code, output)
 		}
+	}
+}
+
+func TestCertClient_RefusesToChooseBetweenTwoAuthorities(t *testing.T) {
+	t.Parallel()
+	dir := t.TempDir()
+	_, secretFile := saveOutput(t, "keys", "generate")
+	saveOutput(t, "cert", "ca", "--dir", dir)
+	code, _, stderr := runCLI(t.Context(), "cert", "client", "ops", "--dir", dir, "--secret-file", secretFile)
+	if code != exitFailed || !strings.Contains(stderr, "could sign") {
+		t.Errorf("got exit %d and %q, want an error that names both", code, stderr)
 	}
 }

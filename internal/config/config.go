@@ -140,8 +140,10 @@ func (c *Config) setAddresses(reject rejectFunc) {
 		reject("HTTPAddr %q: %w", c.HTTPAddr, err)
 	case c.RaftAddr == "" && port > maxPort:
 		reject("RaftAddr is required with HTTPAddr %q: the default port %d does not exist", c.HTTPAddr, port)
+	case c.RaftAddr == "" && c.Secret != "" && c.httpHost() != "":
+		c.RaftAddr = net.JoinHostPort(c.httpHost(), strconv.Itoa(port))
 	case c.RaftAddr == "":
-		c.RaftAddr = net.JoinHostPort(c.defaultRaftHost(), strconv.Itoa(port))
+		c.RaftAddr = net.JoinHostPort("127.0.0.1", strconv.Itoa(port))
 	}
 	raftPort, err := parsePort(c.RaftAddr)
 	host, _, _ := net.SplitHostPort(c.RaftAddr)
@@ -170,11 +172,11 @@ func (c *Config) setAddresses(reject rejectFunc) {
 	}
 }
 
-// defaultRaftHost returns the host of HTTPAddr if it names one and a secret protects the port, and otherwise loopback.
-func (c *Config) defaultRaftHost() string {
+// httpHost returns the host of HTTPAddr, or "" if that stands for all interfaces.
+func (c *Config) httpHost() string {
 	host, _, _ := net.SplitHostPort(c.HTTPAddr)
-	if c.Secret == "" || host == "" || net.ParseIP(host).IsUnspecified() {
-		return "127.0.0.1"
+	if net.ParseIP(host).IsUnspecified() {
+		return ""
 	}
 	return host
 }

@@ -70,6 +70,9 @@ func TestCertificateHosts_NameOnlyThisNode(t *testing.T) {
 		t.Fatal(err)
 	}
 	hosts := c.CertificateHosts()
+	if c.HTTPAddr = "192.168.0.1:8080"; slices.Contains(c.CertificateHosts(), "10.0.0.1") {
+		t.Error("a certificate names the host of RaftAddr, although clients use that of HTTPAddr")
+	}
 	for host, want := range map[string]bool{
 		"localhost": true, "127.0.0.1": true, "10.0.0.1": true, "db-a": true, "shop.example.com": true,
 		"db-b": false, "0.0.0.0": false, "": false, "user": false,

@@ -190,7 +190,10 @@ func (c *Config) APISecurity() HTTPSecurity {
 // CertificateHosts returns the names and IP addresses of this node that a certificate from a secret is valid for.
 func (c *Config) CertificateHosts() []string {
 	machine, _ := os.Hostname() // An error leaves it empty.
-	addrs := append([]string{"localhost", "127.0.0.1", "::1", machine, c.HTTPAddr, c.RaftAddr}, c.HTTPNames...)
+	addrs := append([]string{"localhost", "127.0.0.1", "::1", machine, c.HTTPAddr}, c.HTTPNames...)
+	if c.httpHost() == "" {
+		addrs = append(addrs, c.RaftAddr) // Otherwise it may be on a network that clients neither use nor permit.
+	}
 	for _, m := range c.BootstrapMembers {
 		if m.ID == c.NodeID {
 			addrs = append(addrs, m.Addr)

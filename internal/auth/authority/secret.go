@@ -5,7 +5,6 @@ import (
 	"crypto/rand"
 	"crypto/sha256"
 	"crypto/x509"
-	"encoding/base64"
 	"encoding/pem"
 	"fmt"
 	"io"
@@ -21,14 +20,9 @@ import (
 
 // NewSecret returns a random secret in the form that secret.Parse accepts. It is also a valid gossip key.
 func NewSecret() string {
-	for {
-		random := make([]byte, secret.Size)
-		_, _ = rand.Read(random) // never fails
-		text := base64.StdEncoding.EncodeToString(random)
-		if _, err := secret.Parse(text); err == nil { // Very rarely, random bytes look like a password.
-			return text
-		}
-	}
+	var random [secret.RandomBytes]byte
+	_, _ = rand.Read(random[:]) // never fails
+	return secret.Encode(random)
 }
 
 // FromSecret returns the authority of a secret, to issue client certificates with it.

@@ -100,12 +100,15 @@ func Open(c Config) (*Store, error) {
 
 // current returns the credentials. It first checks whether they are outdated, at most once per second.
 func (s *Store) current() *credentials {
-	if s.mu.TryLock() { // do not wait for another goroutine's reload
-		if time.Since(s.lastCheck) >= reloadCheckInterval {
-			s.reloadIfOutdated()
-			s.lastCheck = time.Now()
-		}
-		s.mu.Unlock()
+	if s.isDerived() {
+		s.mu.Lock() // A renewal is quick, and after a jump of the clock the previous certificates are invalid.
+	} else if !s.mu.TryLock() {
+		return s.loaded.Load() // Another goroutine reads the files, which may take long.
+	}
+	defer s.mu.Unlock()
+	if time.Since(s.lastCheck) >= reloadCheckInterval {
+		s.reloadIfOutdated()
+		s.lastCheck = time.Now()
 	}
 	return s.loaded.Load()
 }

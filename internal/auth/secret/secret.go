@@ -1,6 +1,6 @@
 // Package secret derives all credentials of a cluster from one secret. It is not public API.
 //
-// A secret is 32 random bytes in base64. HKDF-SHA256 (RFC 5869) expands it once for each label:
+// A secret is 28 random bytes and their checksum of 4, in base64. HKDF-SHA256 (RFC 5869) expands it for each label:
 //
 //	clusterkit authority 0  the private key of a certificate authority, for ECDSA on P-256
 //	clusterkit gossip       the AES-256 key of gossip
@@ -27,20 +27,29 @@ import (
 	"strings"
 	"time"
 	"unicode"
-	"unicode/utf8"
 )
 
-// Size is the length of a secret in bytes, and of each key that is derived from it.
-const Size = 32
+const (
+	// size is the length of a secret in bytes, and of each key that is derived from it.
+	size = 32
+	// RandomBytes is how many bytes of a secret are random. Their 224 bits exceed the strength of P-256.
+	RandomBytes = 28
+)
+
+// Encode returns the text of the secret with the given random bytes. It appends the first bytes of their SHA-256.
+func Encode(random [RandomBytes]byte) string {
+	checksum := sha256.Sum256(random[:])
+	return base64.StdEncoding.EncodeToString(append(random[:], checksum[:size-RandomBytes]...))
+}
 
 // Secret is one secret. It is immutable. Package fmt prints only the address of its bytes.
-type Secret struct{ bytes *[Size]byte }
+type Secret struct{ bytes *[size]byte }
 
 // Parse returns the secrets in text, which commas or white space separate. There is at least one.
 // The error never quotes the text.
 //
-// It refuses a password, because any certificate would let an attacker test guesses offline. A password in base64 is
-// recognized as text, which random bytes almost never are.
+// It refuses a password, because any certificate would let an attacker test guesses offline. The checksum exposes even
+// one that was padded or hashed to the right length.
 func Parse(text string) ([]Secret, error) {
 	words := strings.FieldsFunc(text, func(r rune) bool { return r == ',' || unicode.IsSpace(r) })
 	if len(words) == 0 {
@@ -48,18 +57,18 @@ func Parse(text string) ([]Secret, error) {
 	}
 	secrets := make([]Secret, len(words))
 	for i, word := range words {
-		decoded, err := base64.StdEncoding.Strict().DecodeString(word)
-		if err != nil || len(decoded) != Size || utf8.Valid(decoded) {
-			return nil, fmt.Errorf("item %d is not %d random bytes in base64, and a password could be guessed: "+
-				"create a secret with `clusterkit keys generate`", i+1, Size)
+		decoded, err := base64.StdEncoding.DecodeString(word)
+		if err != nil || len(decoded) != size || word != Encode([RandomBytes]byte(decoded)) {
+			return nil, fmt.Errorf("item %d is mistyped, or is a password, which could be guessed: "+
+				"use the output of `clusterkit keys generate`", i+1)
 		}
-		secrets[i] = Secret{(*[Size]byte)(decoded)}
+		secrets[i] = Secret{(*[size]byte)(decoded)}
 	}
 	return secrets, nil
 }
 
 func (s Secret) derive(label string) []byte {
-	key, err := hkdf.Key(sha256.New, s.bytes[:], nil, "clusterkit "+label, Size)
+	key, err := hkdf.Key(sha256.New, s.bytes[:], nil, "clusterkit "+label, size)
 	if err != nil {
 		panic(err) // HKDF fails only for other sizes.
 	}

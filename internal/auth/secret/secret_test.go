@@ -8,10 +8,10 @@ import (
 	"testing"
 )
 
-// first has the bytes 0xe0 to 0xff, and second has them in reverse.
+// The random bytes of first are 0xe0 to 0xfb, and second has them in reverse.
 const (
-	first  = "4OHi4+Tl5ufo6err7O3u7/Dx8vP09fb3+Pn6+/z9/v8="
-	second = "//79/Pv6+fj39vX08/Lx8O/u7ezr6uno5+bl5OPi4eA="
+	first  = "4OHi4+Tl5ufo6err7O3u7/Dx8vP09fb3+Pn6+4jwtms="
+	second = "+/r5+Pf29fTz8vHw7+7t7Ovq6ejn5uXk4+Lh4BcBjuk="
 )
 
 func parseOne(t *testing.T, text string) Secret {
@@ -37,11 +37,11 @@ func TestSecret_DerivesKnownValues(t *testing.T) {
 	}
 	for _, test := range []struct{ name, got, want string }{
 		{"gossip key", hex.EncodeToString(s.GossipKey()),
-			"cb33a880238332698e06ed64a8ffc2de04186b829fd50f28fe634f85acb558cc"},
-		{"token", s.Token(), "bd22f048e8881a577f846ba844900799abc12ebc7b6bafa42843bc9dbb7893e5"},
+			"30ec25165c7f57ebd2fb52429f2e55137dd09946c490017cb728dd6b8485857d"},
+		{"token", s.Token(), "9d5412955c933c93939f2599ce53558f28cb1970522afd0090614522154a39d0"},
 		{"authority's key", hex.EncodeToString(key),
-			"c0ae16f311a1c526884c068708e0507ff9002b4fbef5f4dd5d8be1c4f3621412"},
-		{"authority's name", authority.Certificate.Subject.String(), "CN=ClusterKit authority f12e6d04b68e304b"},
+			"5bc0e24a98579b16226501307eff5ab2722b6dbd5dc578aa37ce17d587012cfb"},
+		{"authority's name", authority.Certificate.Subject.String(), "CN=ClusterKit authority e7fcb57a2e0001d3"},
 	} {
 		if test.got != test.want {
 			t.Errorf("%s: got %s, want %s", test.name, test.got, test.want)
@@ -68,6 +68,8 @@ func TestParse_RefusesOtherForms(t *testing.T) {
 		"a password":                  "correct-horse-battery-staple",
 		"a password of 32 in base64":  encode("correct-horse-battery-staple-123"),
 		"a padded password in base64": encode("hunter2" + strings.Repeat("\x00", 25)),
+		"a password of 44":            "hunter2" + strings.Repeat("A", 36) + "=",
+		"a typing error":              "5" + first[1:],
 		"too few bytes":               first[:24],
 		"too many bytes":              first[:40] + second,
 		"no padding":                  strings.TrimSuffix(first, "="),

@@ -20,6 +20,7 @@ import (
 // discovery is the state of a node that finds its InitialMembers through JoinAddr.
 type discovery struct {
 	formation membership.Formation
+	expected  int                               // BootstrapExpect
 	started   time.Time                         // the origin of the formation's clock
 	ballot    atomic.Pointer[membership.Ballot] // a copy of the formation's ballot for the HTTP server
 	// lastResponse holds the addresses at which peers have responded recently. The node keeps querying them,
@@ -36,6 +37,7 @@ func newDiscovery(c *config.Config) *discovery {
 	}
 	d := &discovery{
 		formation:    membership.NewFormation(membership.FreshNode{ID: c.NodeID, Addr: c.HTTPAddr, Ballot: ballot}),
+		expected:     c.BootstrapExpect,
 		started:      time.Now(),
 		lastResponse: make(map[string]time.Time),
 	}
@@ -62,6 +64,11 @@ func (d *discovery) decide(s survey) ([]config.Member, error) {
 	ballot := d.formation.Ballot()
 	ballot.Referral = membership.LowestCandidateAddr(s.freshNodes)
 	d.ballot.Store(&ballot)
+	// A node with other credentials cannot say whether it has a cluster. One may be a stale DNS record, but
+	// enough for a quorum are what the new nodes see in a rollout with a wrong secret.
+	if err == nil && s.distrusted > d.expected/2 {
+		err = fmt.Errorf("%d nodes with other credentials may already have a cluster", s.distrusted)
+	}
 	if err != nil {
 		return nil, errors.Join(err, errors.Join(s.uncounted...))
 	}
@@ -110,6 +117,7 @@ type survey struct {
 	memberAddrs []string // the addresses of nodes that belong to a cluster
 	freshNodes  []membership.FreshNode
 	uncounted   []error // why each of the other addresses does not count
+	distrusted  int     // how many of those have other credentials
 }
 
 // surveyPeers queries all addresses of JoinAddr, of known peers and of their referrals, and classifies the responses.
@@ -125,6 +133,9 @@ func (j *Joiner) surveyPeers(ctx context.Context) survey {
 	for _, r := range j.queryAll(ctx, addrs, j.isJoinable) {
 		if err := j.checkPeer(r); err != nil {
 			s.uncounted = append(s.uncounted, fmt.Errorf("%s does not count: %w", r.from, err))
+			if errors.Is(err, errDistrust) {
+				s.distrusted++
+			}
 			continue
 		}
 		if slices.Contains(listed, r.from) {

@@ -108,9 +108,11 @@ func (p *Ports) HTTPAccess() ckhttp.Access {
 	settings := ckhttp.Access{
 		ProtectReads: p.config.AuthReads,
 		AllowAnyone:  p.config.Insecure,
-		OwnerToken:   p.operatorToken,
 		Policy:       p.policy,
 		Certificate:  p.identifyCertificate,
+	}
+	if len(p.config.Secrets) == 0 { // A stolen token from DataDir would outlast the rotation of a secret.
+		settings.OwnerToken = p.operatorToken
 	}
 	if p.config.Authorize != nil {
 		settings.Authorize = p.authorize

@@ -5,13 +5,17 @@ import (
 	"fmt"
 	"io"
 	"net/http"
+	"os"
+	"path/filepath"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/skshohagmiah/clusterkit"
 	"github.com/skshohagmiah/clusterkit/hooks/inflight"
 	"github.com/skshohagmiah/clusterkit/internal/auth/authority"
 	"github.com/skshohagmiah/clusterkit/internal/auth/clientauth"
+	"github.com/skshohagmiah/clusterkit/internal/auth/localauth"
 	"github.com/skshohagmiah/clusterkit/internal/auth/secret"
 )
 
@@ -168,4 +172,60 @@ func TestProbes_TellARefusedClientOnlyTheStatus(t *testing.T) {
 			})
 		})
 	}
+}
+
+// A rollout starts three nodes with another secret under the same JoinAddr. If they became ready, it would delete the
+// old ones. Once those are gone, the new nodes may form a cluster.
+func TestSecret_NodesWithAnotherFormNoSecondCluster(t *testing.T) {
+	runWithFixedAddresses(t, func(t *testing.T, c *cluster) {
+		var all []string
+		for i := range 6 {
+			all = append(all, httpAddr(i))
+		}
+		secrets := []string{authority.NewSecret(), authority.NewSecret()}
+		for i := range all {
+			c.set(i, withSecret(secrets[i/3]), withJoinAddr(strings.Join(all, ",")),
+				func(o *clusterkit.Options) { o.BootstrapExpect = 3 })
+		}
+		awaitReady(t, c.startAll(0, 1, 2)[0])
+		newcomers := c.startAll(3, 4, 5)
+		time.Sleep(time.Minute)
+		for _, n := range newcomers {
+			if checks := failedChecks(n); !strings.Contains(checks, "has a different secret") {
+				t.Errorf("%s: got the failed checks %q, want them to name the secret", n.ID(), checks)
+			}
+		}
+		for i := range 3 {
+			c.Kill(i)
+		}
+		for _, n := range newcomers {
+			awaitReady(t, n)
+		}
+	})
+}
+
+// A copy of a volume, or the thief of a node, must not keep an operator's rights after a rotation.
+func TestSecret_TokenInDataDirOpensNothing(t *testing.T) {
+	runWithFixedAddresses(t, func(t *testing.T, c *cluster) {
+		text := authority.NewSecret()
+		c.set(0, withSecret(text))
+		c.form(1)
+		stored, err := os.ReadFile(filepath.Join(c.DataDir(0), localauth.TokenFile))
+		if err != nil {
+			t.Fatal(err)
+		}
+		secrets, _ := secret.Parse(text)
+		config, err := clientauth.DeriveTLS(secrets, true)
+		if err != nil {
+			t.Fatal(err)
+		}
+		client := newHTTPClient(c.Network(0), config)
+		for token, want := range map[string]int{
+			strings.TrimSpace(string(stored)): http.StatusUnauthorized, secrets[0].Token(): http.StatusOK,
+		} {
+			if got, body := fetch(t, client, "https://"+httpAddr(0)+"/debug/clusterkit", token); got != want {
+				t.Errorf("got %d %.100s, want %d", got, body, want)
+			}
+		}
+	})
 }

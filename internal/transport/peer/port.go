@@ -13,6 +13,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/skshohagmiah/clusterkit/internal/auth/certs"
 	"github.com/skshohagmiah/clusterkit/internal/auth/localauth"
 	"github.com/skshohagmiah/clusterkit/internal/transport/connlimit"
 	"github.com/skshohagmiah/clusterkit/internal/transport/netutil"
@@ -176,6 +177,9 @@ func (p *Port) dispatch(s *stream) {
 			default:
 			}
 		}
+		if certs.IsDistrust(err) {
+			err = fmt.Errorf("the caller has a different secret or CA: give all nodes the same (%w)", err)
+		}
 		if !isDisconnect(err) && !errors.Is(err, errOwnRecall) {
 			connlimit.Of(s).CountRefusal()
 			connlimit.Of(s).Warn("cluster port refused a stream", err.Error())
@@ -203,7 +207,7 @@ func (p *Port) dispatch(s *stream) {
 var (
 	errUnknownKind     = errors.New("not a ClusterKit stream")
 	errUnauthenticated = errors.New("the caller did not prove that it can read this node's DataDir: " +
-		"run all nodes on a machine as the same OS user, or set Security.TLS or Insecure on all of them")
+		"run all nodes on a machine as the same OS user, or set Security.Secret on all of them")
 )
 
 // expiredDeadline is a time in the past. Setting it as a deadline interrupts a blocked read.
