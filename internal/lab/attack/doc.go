@@ -5,6 +5,6 @@
 // another OS user on a node's machine. A test attempts a harmless action that the attacker must not be
 // allowed to perform, and fails if the action succeeds.
 //
-// A typical test calls startSecureCluster, adds a host with attackerHost, and connects from that host
-// with Host.Dial.
+// A typical test runs through forBothCredentials, so once with a secret and once with an own authority. It calls
+// startSecureCluster, adds a host with attackerHost, and connects from that host with Host.Dial.
 package attack

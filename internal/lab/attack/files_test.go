@@ -18,8 +18,12 @@ import (
 // The node's directories already exist and are world-readable, as systemd, Docker and mkdir create
 // them. Other OS users must still be unable to read any of the node's files.
 func TestDataDir_UnreadableByOtherUsers(t *testing.T) {
-	s := newSecureCluster(t, 1)
-	n := s.Nodes()[0]
+	forBothCredentials(t, testDataDirUnreadableByOtherUsers)
+}
+
+func testDataDirUnreadableByOtherUsers(t *testing.T, c *credentials) {
+	s := newSecureCluster(t, c, 1)
+	n := s.nodes[0]
 	data := filepath.Join(n.Dir, "data")
 	for _, dir := range []string{
 		filepath.Dir(filepath.Dir(n.Dir)), filepath.Dir(n.Dir), n.Dir, data, filepath.Join(data, "snapshots"),
@@ -31,13 +35,13 @@ func TestDataDir_UnreadableByOtherUsers(t *testing.T) {
 	controlFile := filepath.Join(n.Dir, "bait")
 	must(t, os.WriteFile(controlFile, nil, 0o600))
 	must(t, os.Chmod(controlFile, 0o644)) //#nosec G302 -- a readable file proves that the search works
-	must(t, s.Form(s.ctx))
+	s.form()
 	s.checkServing()
 	for i := range 6 { // write enough data to trigger a Raft snapshot
-		path := n.URL(cluster.HTTP, fmt.Sprint("/data?key=", i))
+		path := s.url(n, cluster.HTTP, fmt.Sprint("/data?key=", i))
 		value := strings.Repeat("secret", 150_000)
 		if code, response := s.request(n.Host, http.MethodPost, path, value,
-			"Authorization: Bearer "+adminToken); code != http.StatusOK {
+			c.asOperator()); code != http.StatusOK {
 			t.Fatalf("writing custom data: status = %d, want 200; body: %s", code, response)
 		}
 	}

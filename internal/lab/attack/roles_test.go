@@ -12,12 +12,8 @@ import (
 	"net/http"
 	"strings"
 	"testing"
-	"time"
 
 	"github.com/skshohagmiah/clusterkit/client"
-	"github.com/skshohagmiah/clusterkit/internal/auth/authority"
-	"github.com/skshohagmiah/clusterkit/internal/auth/certrole"
-	"github.com/skshohagmiah/clusterkit/internal/auth/clientauth"
 	"github.com/skshohagmiah/clusterkit/internal/lab/cluster"
 	"github.com/skshohagmiah/clusterkit/replica"
 )
@@ -25,7 +21,6 @@ import (
 const (
 	tenantToken  = "the-tenants-token-0123"
 	asTenant     = "Authorization: Bearer " + tenantToken
-	asOperator   = "Authorization: Bearer " + adminToken
 	tenantLimit  = 8 // connections
 	rolesSetting = `ROLES=[{"name":"tenant","tokens":["` + tenantToken + `"],"limits":{"connections":8},` +
 		`"grants":[{"table":"kv","prefix":"tenant/","write":true}]}]`
@@ -33,15 +28,19 @@ const (
 
 // A client with the token of a role reaches only its own keys, on every path to the data.
 func TestRoleClient_StaysWithinItsGrants(t *testing.T) {
-	s := startSecureCluster(t, 3, rolesSetting)
-	attacker, n := s.attackerHost(), s.Nodes()[0]
+	forBothCredentials(t, testRoleClientStaysWithinItsGrants)
+}
+
+func testRoleClientStaysWithinItsGrants(t *testing.T, c *credentials) {
+	s := startSecureCluster(t, c, 3, rolesSetting)
+	attacker, n := s.attackerHost(), s.nodes[0]
 	set := func(key string) string { return fmt.Sprintf(`{"key":%q,"value":"private"}`, key) }
 	for _, step := range []struct {
 		port               cluster.Port
 		line, body, header string
 		want               int
 	}{
-		{cluster.KV, "POST /kv/set", set("other/1"), asOperator, 200},
+		{cluster.KV, "POST /kv/set", set("other/1"), c.asOperator(), 200},
 		{cluster.KV, "POST /kv/set", set("tenant/1"), asTenant, 200},
 		{cluster.KV, "POST /kv/set", set("other/1"), asTenant, 403},
 		{cluster.KV, "GET /kv/get?key=other/1", "", asTenant, 403},
@@ -51,25 +50,17 @@ func TestRoleClient_StaysWithinItsGrants(t *testing.T) {
 		{cluster.HTTP, "GET /tables/kv/keys?watch=true", "", asTenant, 403},
 		{cluster.HTTP, "DELETE /tables/kv/keys?all=true", "", asTenant, 403},
 		{cluster.HTTP, "POST /backup/export", "{}", asTenant, 403},
-		{cluster.KV, "GET /kv/get?key=other/1", "", asOperator, 200},
+		{cluster.KV, "GET /kv/get?key=other/1", "", c.asOperator(), 200},
 	} {
 		method, path, _ := strings.Cut(step.line, " ")
-		code, body := s.request(attacker, method, n.URL(step.port, path), step.body, step.header)
+		code, body := s.request(attacker, method, s.url(n, step.port, path), step.body, step.header)
 		if code != step.want {
 			t.Errorf("%+v: status = %d; body: %s", step, code, body)
 		}
 	}
 
-	c, err := client.New([]string{n.Addr(cluster.HTTP)},
-		client.WithDialer(attacker.Dial), client.WithAuthToken(tenantToken), client.WithInsecureToken())
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer c.Close()
-	table, err := replica.Dial[string](c, "kv", replica.Options{})
-	if err != nil {
-		t.Fatal(err)
-	}
+	options := append(s.withToken(tenantToken), client.WithDialer(attacker.Dial))
+	table := s.dialTable([]string{n.Addr(cluster.HTTP)}, options...)
 	if _, err := table.Get(s.ctx, "tenant/1"); err != nil {
 		t.Errorf("Get of an own key: %v", err)
 	}
@@ -83,25 +74,16 @@ func TestRoleClient_StaysWithinItsGrants(t *testing.T) {
 
 // Neither the token nor the certificate of a data role operates the cluster or passes as a node.
 func TestRoleClient_CannotOperateOrJoin(t *testing.T) {
-	s := startSecureCluster(t, 1, rolesSetting)
-	attacker, n := s.attackerHost(), s.Nodes()[0]
-	pair, err := s.ca.Issue(authority.Request{
-		Role: certrole.Client, ClientRole: "tenant", Domain: certrole.DefaultDomain,
-		ValidFrom: time.Now(), ValidFor: 10 * time.Minute,
-	})
-	if err != nil {
-		t.Fatal(err)
-	}
-	config, err := clientauth.LoadTLS(s.write("ca.pem", s.ca.Cert), s.write("tenant.pem", pair.Cert),
-		s.write("tenant-key.pem", pair.Key), certrole.DefaultDomain)
-	if err != nil {
-		t.Fatal(err)
-	}
-	withCertificate := &http.Client{
-		Transport: &http.Transport{DialContext: attacker.Dial, TLSClientConfig: config, DisableKeepAlives: true},
-	}
+	forBothCredentials(t, testRoleClientCannotOperateOrJoin)
+}
+
+func testRoleClientCannotOperateOrJoin(t *testing.T, c *credentials) {
+	s := startSecureCluster(t, c, 1, rolesSetting)
+	attacker, n := s.attackerHost(), s.nodes[0]
+	certificate := c.clientCertificate("tenant-1", "tenant")
 	for line, want := range map[string]int{
 		"GET /tables/kv/keys?prefix=tenant/": http.StatusOK,
+		"GET /tables/kv/keys?prefix=other/":  http.StatusForbidden,
 		"GET /join-info":                     http.StatusForbidden,
 		"POST /nodes/node-1/drain":           http.StatusForbidden,
 		"POST /settings":                     http.StatusForbidden,
@@ -109,38 +91,33 @@ func TestRoleClient_CannotOperateOrJoin(t *testing.T) {
 		"POST /backup":                       http.StatusForbidden,
 	} {
 		method, path, _ := strings.Cut(line, " ")
-		if code, body := s.request(attacker, method, n.URL(cluster.HTTP, path), "", asTenant); code != want {
+		if code, body := s.request(attacker, method, s.url(n, cluster.HTTP, path), "", asTenant); code != want {
 			t.Errorf("%s with the token: status = %d, want %d; body: %s", line, code, want, body)
 		}
-		request, err := http.NewRequestWithContext(s.ctx, method, "https://"+n.Addr(cluster.HTTP)+path, nil)
-		if err != nil {
-			t.Fatal(err)
-		}
-		response, err := withCertificate.Do(request)
-		if err != nil {
-			t.Fatal(err)
-		}
-		_ = response.Body.Close()
-		if response.StatusCode != want {
-			t.Errorf("%s with the certificate: status = %d, want %d", line, response.StatusCode, want)
+		url := "https://" + n.Addr(cluster.HTTP) + path
+		code, body, err := s.send(attacker.Dial, presenting(certificate), method, url, "")
+		if code != want {
+			t.Errorf("%s with the certificate: status = %d, %v; want %d; body: %s", line, code, err, want, body)
 		}
 	}
-
-	// In TLS 1.3, a client learns in its first read that the server has rejected its certificate.
-	conn := tls.Client(dialWithDeadline(s.ctx, t, attacker.Dial, n.Addr(cluster.Raft)), config)
-	if _, err := conn.Read(make([]byte, 1)); err == nil || !strings.Contains(err.Error(), "remote error: tls") {
-		t.Errorf("the cluster port did not reject the certificate: %v", err)
-	}
+	s.checkClusterPortRefuses(presenting(certificate))
 }
 
 // A client that opens connections from several hosts gets only its limit, and the operator is not affected.
 func TestRoleClient_ConnectionsAreBounded(t *testing.T) {
-	s := startSecureCluster(t, 1, rolesSetting)
-	first, second, n := s.attackerHost(), s.attackerHost(), s.Nodes()[0]
+	forBothCredentials(t, testRoleClientConnectionsAreBounded)
+}
+
+func testRoleClientConnectionsAreBounded(t *testing.T, c *credentials) {
+	s := startSecureCluster(t, c, 1, rolesSetting)
+	first, second, n := s.attackerHost(), s.attackerHost(), s.nodes[0]
 	statuses := make(map[int]int)
 	for range tenantLimit {
 		for _, dial := range []dialFunc{first.Dial, second.Dial} {
 			conn := dialWithDeadline(s.ctx, t, dial, n.Addr(cluster.HTTP))
+			if c.secret != "" {
+				conn = tls.Client(conn, presenting(noCertificate))
+			}
 			const request = "GET /tables/kv/keys?key=tenant/1&watch=true HTTP/1.1\r\nHost: localhost\r\n%s\r\n\r\n"
 			if _, err := fmt.Fprintf(conn, request, asTenant); err != nil {
 				t.Fatal(err)
@@ -155,8 +132,8 @@ func TestRoleClient_ConnectionsAreBounded(t *testing.T) {
 	if statuses[http.StatusOK] != tenantLimit || statuses[http.StatusTooManyRequests] != tenantLimit {
 		t.Errorf("statuses = %v, want %d each of 200 and 429", statuses, tenantLimit)
 	}
-	if code, body := s.request(first, http.MethodGet, n.URL(cluster.HTTP, "/tables/kv/keys"), "",
-		asOperator); code != http.StatusOK {
+	if code, body := s.request(first, http.MethodGet, s.url(n, cluster.HTTP, "/tables/kv/keys"), "",
+		c.asOperator()); code != http.StatusOK {
 		t.Errorf("request of the operator: status = %d, want 200; body: %s", code, body)
 	}
 }

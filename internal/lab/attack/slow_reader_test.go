@@ -3,6 +3,7 @@
 package attack
 
 import (
+	"crypto/tls"
 	"fmt"
 	"io"
 	"net"
@@ -14,6 +15,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/skshohagmiah/clusterkit/http/api"
 	"github.com/skshohagmiah/clusterkit/internal/lab/cluster"
 )
 
@@ -21,20 +23,25 @@ import (
 // memory may grow by more than 64 MB. Writes must keep succeeding, although the connections between
 // nodes also carry the forwarded responses.
 func TestSlowReaders_MemoryIsBounded(t *testing.T) {
+	forBothCredentials(t, testSlowReadersMemoryIsBounded)
+}
+
+func testSlowReadersMemoryIsBounded(t *testing.T, c *credentials) {
 	const maxGrowthMB = 64
-	s := startSecureCluster(t, 3)
-	n := s.Nodes()[0]
+	s := startSecureCluster(t, c, 3)
+	n := s.nodes[0]
 	key := ""
 	for i := 0; ; i++ { // find a key whose primary is another node
 		key = fmt.Sprint("large-", i)
-		if p, err := s.Primary(s.ctx, key); err != nil {
-			t.Fatal(err)
-		} else if p != n {
+		var located struct{ Partition api.PartitionDocument }
+		must(t, s.get(n, "/partitions/key?key="+key, &located))
+		if located.Partition.PrimaryNode != n.ID {
 			break
 		}
 	}
 	body := `{"key":"` + key + `","value":"` + strings.Repeat("v", 900_000) + `"}`
-	if code, response := s.request(n.Host, http.MethodPost, n.URL(cluster.KV, "/kv/set"), body); code != http.StatusOK {
+	code, response := s.request(n.Host, http.MethodPost, s.url(n, cluster.KV, "/kv/set"), body)
+	if code != http.StatusOK {
 		t.Fatalf("writing the large value: status = %d, want 200; body: %s", code, response)
 	}
 	for _, endpoint := range []struct{ addr, path string }{
@@ -42,7 +49,7 @@ func TestSlowReaders_MemoryIsBounded(t *testing.T) {
 		{n.Addr(cluster.HTTP), "/cluster"}, {n.Addr(cluster.HTTP), "/metrics"},
 	} {
 		var before [3]int
-		for i, n := range s.Nodes() {
+		for i, n := range s.nodes {
 			before[i] = residentMB(t, n.PID())
 		}
 		attacker := s.attackerHost()
@@ -54,12 +61,15 @@ func TestSlowReaders_MemoryIsBounded(t *testing.T) {
 			}
 			conns = append(conns, conn)
 			_ = conn.(*net.TCPConn).SetReadBuffer(4 << 10)
+			if c.secret != "" && endpoint.addr == n.Addr(cluster.HTTP) {
+				conn = tls.Client(conn, presenting(noCertificate))
+			}
 			// Ignore the error, because the node may already have closed the connection.
 			_, _ = io.WriteString(conn, strings.Repeat("GET "+endpoint.path+" HTTP/1.1\r\nHost: localhost\r\n\r\n", 10))
 		}
 		growthMB := 0
 		for end := time.Now().Add(2 * time.Second); time.Now().Before(end); {
-			for i, n := range s.Nodes() {
+			for i, n := range s.nodes {
 				growthMB = max(growthMB, residentMB(t, n.PID())-before[i])
 			}
 			s.checkServing()
@@ -72,7 +82,7 @@ func TestSlowReaders_MemoryIsBounded(t *testing.T) {
 			t.Errorf("%s: a node's memory grew by %d MB, want at most %d", endpoint.path, growthMB, maxGrowthMB)
 		}
 	}
-	for _, n := range s.Nodes() {
+	for _, n := range s.nodes {
 		log := n.Output()
 		if strings.Contains(log, "leaves the in-sync sets") || strings.Contains(log, "removed from the in-sync set") {
 			t.Errorf("%s removed a replica from the in-sync set:\n%s", n.ID, tail(log))
