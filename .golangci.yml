@@ -4,7 +4,7 @@ version: "2"
 
 run:
   relative-path-mode: cfg
-  build-tags: [install, postgres, redis] # the tests that only these steps of scripts/test.sh run
+  build-tags: [chromium, install, postgres, redis] # the tests that only these steps of scripts/test.sh run
 
 issues:
   max-issues-per-linter: 0

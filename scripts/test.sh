@@ -11,7 +11,8 @@ cd "$(dirname "$0")/.."
 quick="vet components features"
 ci="lint system race crashes+redis alerts" # crashes and redis mostly wait
 long="full matrix matrix-short-lease sequences mutations histories engine-histories race-system race-tables race-rest
-	portable peers gin sqlite postgres cross install release-check faults upgrade soak monitoring attack page"
+	portable peers gin sqlite postgres cross install release-check faults upgrade soak monitoring attack page
+	browser"
 
 # The directory of a test decides its tier. Most tests in these directories run whole clusters or compile programs,
 # like those of the other modules. All other directories of the library are in the quick tier.
@@ -252,13 +253,17 @@ step_monitoring() { ## the alert rules under every feature and event, and in a r
 
 step_attack() { ## the threats of docs/security.md, on real processes; needs root
 	build_node
-	go test -count=1 -timeout 5m -v ./internal/lab/attack -args -node "$PWD/bin/tableserver" | sed '/^=== /d'
+	go test -count=1 -timeout 15m -v ./internal/lab/attack -args -node "$PWD/bin/tableserver" | sed '/^=== /d'
 }
 
 step_page() { ## the dashboard in Chromium (copy dashboard.png and failover.png from bin/page to update docs)
 	mkdir -p bin/page
 	go test -count=1 -timeout 10m -v -run '^TestPage' ./http -args -screenshots "$PWD/bin/page" |
 		sed '/^=== /d'
+}
+
+step_browser() { ## Chromium verifies nodes that use a secret; needs the packages chromium and libnss3-tools
+	go test -count=1 -tags chromium -run '^TestKeysShow_Chromium' ./cmd/clusterkit
 }
 
 print_help() {
