@@ -63,8 +63,8 @@ func newAuthority(t *testing.T) *credentials {
 	return c
 }
 
-// stranger returns unrelated credentials of the same kind.
-func (c *credentials) stranger() *credentials {
+// unrelated returns new credentials of the same kind.
+func (c *credentials) unrelated() *credentials {
 	if c.secret != "" {
 		return newSecret(c.t)
 	}

@@ -35,7 +35,7 @@ func TestJoin_DoesNotSendTokenToImpostor(t *testing.T) {
 }
 
 func testJoinDoesNotSendTokenToImpostor(t *testing.T, s *testCluster) {
-	fake := s.startImpostor(s.attackerHost(), httpauth.Challenge, s.stranger().nodeListener())
+	fake := s.startImpostor(s.attackerHost(), httpauth.Challenge, s.unrelated().nodeListener())
 	first, joiner := s.nodes[0], s.nodes[1]
 	joiner.Setenv("JOIN_ADDR", fake.addr)
 	must(t, joiner.Start())
@@ -73,7 +73,7 @@ func testClientsSendNothingToImpostor(t *testing.T, c *credentials) {
 	}
 	asClient := &tls.Config{Certificates: []tls.Certificate{c.clientCertificate("impostor", "")}}
 	for _, listen := range []listenerWrapper{
-		c.stranger().nodeListener(),
+		c.unrelated().nodeListener(),
 		func(l net.Listener) net.Listener { return tls.NewListener(l, asClient) },
 	} {
 		fake := s.startImpostor(s.attackerHost(), httpauth.Challenge, listen)
@@ -105,7 +105,7 @@ func testClientsSendNothingToImpostor(t *testing.T, c *credentials) {
 	}
 
 	// An impostor does notice a token, if the user allows the CLI to send it in the clear.
-	fake := s.startImpostor(s.attackerHost(), httpauth.Challenge, c.stranger().nodeListener())
+	fake := s.startImpostor(s.attackerHost(), httpauth.Challenge, c.unrelated().nodeListener())
 	if _, err := runCLI(t, "status", "--addr", fake.addr, token, "--token-in-clear"); err == nil ||
 		!strings.Contains(fake.received(), c.token) {
 		t.Errorf("control: %v, and the impostor has received %q; want an error and the token", err, fake.received())
@@ -130,12 +130,11 @@ func testSuccessorGetsNoToken(t *testing.T, c *credentials) {
 		}
 	}
 	writeEverywhere()
-	challenge := httpauth.Challenge
+	challenge, listen := httpauth.Challenge, c.unrelated().nodeListener()
+	must(t, crashed.Kill())
 	if c.secret == "" {
 		challenge = `Bearer realm="another program"`
 	}
-	listen := c.stranger().nodeListener()
-	must(t, crashed.Kill())
 	successor := s.startImpostor(crashed.Host, challenge, listen)
 	writeEverywhere()
 	s.dialTable(seeds, s.withToken(c.token)...)

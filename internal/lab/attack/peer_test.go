@@ -206,7 +206,7 @@ func (s *testCluster) joinGossip(key []byte) (*gossip.Gossip, error) {
 	return g, err
 }
 
-// dialOnly is the peer.Security of a port that nobody dials.
+// dialOnly is the peer.Security of a port that no node dials.
 type dialOnly struct{ config *tls.Config }
 
 func (d dialOnly) ClientConfig() *tls.Config               { return d.config.Clone() }

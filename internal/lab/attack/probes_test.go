@@ -80,8 +80,8 @@ func rawRequest(line string, headers ...string) string {
 	return line + " HTTP/1.1\r\n" + strings.Join(append(headers, "Host: localhost"), "\r\n") + "\r\n\r\n"
 }
 
-// exchange sends the requests at once on a new connection. It returns a response for each, until the node closes the
-// connection or switches protocols.
+// exchange sends the requests in one write on a new connection. It returns a response for each, until the node
+// closes the connection or switches protocols.
 func (c rawClient) exchange(requests ...string) []rawResponse {
 	c.t.Helper()
 	conn := dialWithDeadline(c.ctx, c.t, c.host.Dial, c.nodes[0].Addr(cluster.HTTP))

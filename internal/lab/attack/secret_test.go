@@ -57,11 +57,11 @@ func TestPrintedCredentials_DoNotMakeANode(t *testing.T) {
 func (s *testCluster) checkJoinFails(env ...string) *cluster.Node {
 	s.t.Helper()
 	n := newCluster(s.t, 1, env...).nodes[0]
-	n.Setenv("NODE_ID", "stranger")
+	n.Setenv("NODE_ID", "outsider")
 	n.Setenv("BOOTSTRAP", "false")
 	n.Setenv("JOIN_ADDR", s.nodes[0].Addr(cluster.HTTP))
 	must(s.t, n.Start())
-	must(s.t, cluster.Poll(s.ctx, "the stranger's error", func() error {
+	must(s.t, cluster.Poll(s.ctx, "the node's error", func() error {
 		if !strings.Contains(n.Output(), "the credentials do not match") {
 			return errors.New("its log has none")
 		}
@@ -69,7 +69,7 @@ func (s *testCluster) checkJoinFails(env ...string) *cluster.Node {
 	}))
 	must(s.t, n.Kill())
 	if nodes := s.topology().Nodes; len(nodes) != len(s.nodes) {
-		s.t.Errorf("members = %+v, want no stranger", nodes)
+		s.t.Errorf("members = %+v, want no new one", nodes)
 	}
 	return n
 }
@@ -171,7 +171,7 @@ func TestSecret_AppearsNowhere(t *testing.T) {
 	s.nodes[0].Setenv("DATA_DIR", s.nodes[0].DataPath(bait))
 	s.form()
 	s.checkServing()
-	stranger := s.checkJoinFails("LOG_LEVEL=debug", "CLUSTER_SECRET="+wrong.secret)
+	outsider := s.checkJoinFails("LOG_LEVEL=debug", "CLUSTER_SECRET="+wrong.secret)
 	_, refusal := runCLI(t, "status", "--addr", s.nodes[0].Addr(cluster.HTTP), "--secret-file", wrong.path("secret"))
 	if refusal == nil {
 		t.Fatal("the CLI works with the wrong secret")
@@ -180,8 +180,8 @@ func TestSecret_AppearsNowhere(t *testing.T) {
 	places := map[string]map[string]string{
 		"endpoints": s.readEndpoints(),
 		"archive":   s.readDebugArchive(),
-		"logs":      {"stranger": stranger.Output(), "CLI": refusal.Error()},
-		"DataDir":   readFiles(t, stranger.DataPath()),
+		"logs":      {"outsider": outsider.Output(), "CLI": refusal.Error()},
+		"DataDir":   readFiles(t, outsider.DataPath()),
 	}
 	for _, n := range s.nodes {
 		must(t, n.Stop())
@@ -206,7 +206,7 @@ func TestSecret_AppearsNowhere(t *testing.T) {
 	}
 }
 
-// confidential returns the bytes that nobody must learn, by name.
+// confidential returns the bytes that an attacker must not learn, by name.
 func (c *credentials) confidential() map[string][]byte {
 	values := map[string][]byte{"the token": []byte(c.token)}
 	if c.gossipKey != nil {

@@ -64,6 +64,6 @@ func testUnauthenticatedClientCannotChangeState(t *testing.T, c *credentials) {
 	s.checkClusterPortRefuses(nil, presenting(noCertificate))
 	defaultKey := sha256.Sum256([]byte("clusterkit gossip " + s.topology().ID)) // what a cluster without a key uses
 	s.checkGossipRefuses(defaultKey[:])
-	s.checkAccess("a stranger", c.stranger(), false)
+	s.checkAccess("unrelated credentials", c.unrelated(), false)
 	s.checkServing()
 }
