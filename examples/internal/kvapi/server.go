@@ -18,7 +18,7 @@ import (
 const portOffset = 2000
 
 // NewServer returns a server for KV_ADDR, without a handler, and registers its address in options as the service "kv".
-// It also sets the stores' defaults for WITHDRAW and LOG_LEVEL, and keeps a node without certificates on loopback.
+// It also sets the stores' defaults for WITHDRAW and LOG_LEVEL, and keeps a node without credentials on loopback.
 // ../../tableserver/README.md explains the variables.
 func NewServer(options *clusterkit.Options) (*http.Server, error) {
 	host, port, _ := splitAddr(cmp.Or(options.Bind.HTTPAddr, options.HTTPAddr))
@@ -26,7 +26,8 @@ func NewServer(options *clusterkit.Options) (*http.Server, error) {
 	if err != nil {
 		return nil, fmt.Errorf("KV_ADDR: %w", err)
 	}
-	if options.Security.TLS == nil && !options.Security.Insecure {
+	security := options.Security
+	if security.Secret == "" && security.TLS == nil && !security.Insecure {
 		for _, addr := range []*string{&options.HTTPAddr, &options.Bind.HTTPAddr} {
 			if strings.HasPrefix(*addr, ":") {
 				*addr = "127.0.0.1" + *addr
@@ -35,14 +36,14 @@ func NewServer(options *clusterkit.Options) (*http.Server, error) {
 		host = cmp.Or(host, "127.0.0.1")
 		if host != "localhost" && !net.ParseIP(host).IsLoopback() {
 			return nil, fmt.Errorf("KV_ADDR: %s is not a loopback address, so any client could read and write every "+
-				"key: use 127.0.0.1, or set TLS_CA, TLS_CERT and TLS_KEY, or INSECURE=true on a trusted network", host)
+				"key: use 127.0.0.1, or set CLUSTER_SECRET_FILE, or INSECURE=true on a trusted network", host)
 		}
 	}
 	publicHost := host
-	if host == "" || net.ParseIP(host).IsUnspecified() {
-		publicHost, _, _ = net.SplitHostPort(options.RaftAddr)
+	if isAllInterfaces(host) {
+		publicHost = clusterHost(options)
 	}
-	advertised := cmp.Or(os.Getenv("KV_ADVERTISE"), joinAddr(cmp.Or(publicHost, "127.0.0.1"), port))
+	advertised := cmp.Or(os.Getenv("KV_ADVERTISE"), joinAddr(publicHost, port))
 	if _, _, err := splitAddr(advertised); err != nil {
 		return nil, fmt.Errorf("KV_ADVERTISE: %w", err)
 	}
@@ -77,6 +78,20 @@ func Protect(ck *clusterkit.ClusterKit, options clusterkit.Options, next http.Ha
 		next.ServeHTTP(w, r)
 	})
 }
+
+// clusterHost returns the host at which other nodes reach this one: that of RaftAddr, or of its default.
+func clusterHost(options *clusterkit.Options) string {
+	addr := options.RaftAddr
+	if addr == "" && options.Security.Secret != "" {
+		addr = options.HTTPAddr
+	}
+	if host, _, _ := net.SplitHostPort(addr); !isAllInterfaces(host) {
+		return host
+	}
+	return "127.0.0.1"
+}
+
+func isAllInterfaces(host string) bool { return host == "" || net.ParseIP(host).IsUnspecified() }
 
 func splitAddr(addr string) (host string, port int, err error) {
 	host, text, _ := net.SplitHostPort(addr) // An error leaves text empty.

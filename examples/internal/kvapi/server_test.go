@@ -12,6 +12,7 @@ import (
 )
 
 func TestNewServer_ChoosesAddresses(t *testing.T) {
+	const secret = " CLUSTER_SECRET=1kQxq0Yv7m3ZbT9uWc5rHd2LsP8eNf4GjA6oXiVyKtE="
 	// Each case wants the listen address, the service and Withdraw, or the start of an error.
 	for env, want := range map[string]string{
 		"":                                     "127.0.0.1:10080 127.0.0.1:10080 4s",
@@ -21,6 +22,11 @@ func TestNewServer_ChoosesAddresses(t *testing.T) {
 		"KV_ADDR=db-1:8180 INSECURE=true":      "db-1:8180 db-1:8180",
 		"KV_ADDR=[::]:8180 INSECURE=true":      "[::]:8180 127.0.0.1:8180",
 		"HTTP_BIND_ADDR=:81 RAFT_ADDR=192.0.2.7:1 INSECURE=true": ":2081 192.0.2.7:2081",
+
+		"KV_ADDR=:8180 HTTP_ADDR=192.0.2.7:80" + secret: ":8180 192.0.2.7:8180",
+		"KV_ADDR=:8180 HTTP_ADDR=0.0.0.0:80" + secret:   ":8180 127.0.0.1:8180",
+		"HTTP_ADDR=192.0.2.7:80" + secret:               "192.0.2.7:2080 192.0.2.7:2080",
+		"RAFT_ADDR=192.0.2.7:1" + secret:                ":10080 192.0.2.7:10080",
 
 		"KV_ADDR=0.0.0.0:8180":  "KV_ADDR: 0.0.0.0 is not a loopback",
 		"KV_ADDR=db-1:8180":     "KV_ADDR: db-1 is not a loopback",
@@ -51,13 +57,14 @@ func TestNewServer_ChoosesAddresses(t *testing.T) {
 	}
 }
 
-func TestNewServer_KeepsANodeWithoutCertificatesOnLoopback(t *testing.T) {
+func TestNewServer_KeepsANodeWithoutCredentialsOnLoopback(t *testing.T) {
 	t.Parallel()
 	for want, options := range map[string]clusterkit.Options{
 		"127.0.0.1:80 ":        {HTTPAddr: ":80"},
 		"db-1:80 127.0.0.1:81": {HTTPAddr: "db-1:80", Bind: clusterkit.Bind{HTTPAddr: ":81"}},
 		":82 ":                 {HTTPAddr: ":82", Security: clusterkit.Security{Insecure: true}},
 		":83 ":                 {HTTPAddr: ":83", Security: clusterkit.Security{TLS: &clusterkit.TLS{}}},
+		":84 ":                 {HTTPAddr: ":84", Security: clusterkit.Security{Secret: "any"}},
 	} {
 		_, err := NewServer(&options)
 		if got := options.HTTPAddr + " " + options.Bind.HTTPAddr; got != want || err != nil {
