@@ -37,10 +37,10 @@ bench-peers: ## like bench, with etcd, dragonboat and Redis in the same report
 	@scripts/build-peers.sh
 	@bin/peers/bench $(ARGS)
 
-compose-up: ## start five nodes of examples/tableserver in containers, with new certificates and keys
+compose-up: ## start five nodes of examples/tableserver in containers, with a new secret
 	@scripts/compose.sh up
 
-compose-down: ## remove these containers with their volumes, image and keys
+compose-down: ## remove these containers with their volumes, image and secret
 	@scripts/compose.sh down
 
 clean: ## remove everything that was built

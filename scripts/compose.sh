@@ -20,19 +20,29 @@ wait_until_healthy() {
 	return 1
 }
 
+# create_secret keeps the secret of running nodes. The containers read the file as another user, so only the mode of its
+# directory hides it.
+create_secret() {
+	install -d -m 700 bin/secrets
+	[ -s bin/secrets/secret ] || bin/image/clusterkit keys generate >bin/secrets/secret
+	chmod 644 bin/secrets/secret
+	bin/image/clusterkit keys show ca --secret-file bin/secrets/secret --host localhost >bin/secrets/ca.pem
+}
+
 case ${1:-} in
 up)
 	scripts/image.sh
-	examples/tableserver/secrets.sh bin/secrets
+	create_secret
 	"${compose[@]}" up -d
 	for container in $("${compose[@]}" ps -q); do
 		wait_until_healthy "$container"
 	done
 	cat <<-'TEXT'
-		Five nodes are healthy. Dashboards: http://localhost:8081/ui to :8085/ui. Stores: http://localhost:8181 to :8185.
+		Five nodes are healthy. Stores: http://localhost:8181 to :8185.
 		  curl -X POST localhost:8181/kv/set -d '{"key":"user:789","value":"Jane Doe"}'
 		  curl localhost:8185/kv/get?key=user:789
-		  curl -H "Authorization: Bearer $(sed -n s/AUTH_TOKEN=//p bin/secrets/nodes.env)" -X POST localhost:8081/nodes/node-3/drain
+		  bin/image/clusterkit drain node-3 --addr localhost:8081 --secret-file bin/secrets/secret
+		Dashboards: https://localhost:8081/ui to :8085/ui. Your browser warns unless it trusts bin/secrets/ca.pem.
 	TEXT
 	;;
 down)

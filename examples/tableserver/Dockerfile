@@ -6,7 +6,7 @@ FROM scratch
 # no shell that could change the owner later.
 COPY --chown=65532:65532 data /data
 COPY tableserver /tableserver
-# The CLI, for operators: docker exec NODE /clusterkit status --addr 127.0.0.1:8080
+# The CLI, for operators: docker exec NODE /clusterkit status
 COPY clusterkit /clusterkit
 
 USER 65532:65532
@@ -14,6 +14,7 @@ VOLUME /data
 ENV DATA_DIR=/data HTTP_ADDR=:8080 KV_ADDR=:8180
 EXPOSE 8080 8180 9001 10001/tcp 10001/udp
 
-# With TLS_HTTP or AUTH_READS, give the CLI its credentials: CLUSTERKIT_CA, _CERT and _KEY, or CLUSTERKIT_TOKEN.
+# The CLI reads the node's CLUSTER_SECRET_FILE. With your own certificates, give it CLUSTERKIT_CA, and any other
+# credentials that reads need. If you change HTTP_ADDR, set CLUSTERKIT_ADDR to it.
 HEALTHCHECK --interval=2s --timeout=3s --start-period=10s --retries=3 CMD ["/clusterkit", "status"]
 ENTRYPOINT ["/tableserver"]

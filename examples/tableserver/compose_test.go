@@ -3,6 +3,8 @@ package main
 import (
 	"bytes"
 	"context"
+	"crypto/tls"
+	"crypto/x509"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -55,8 +57,7 @@ func TestCompose_SurvivesKillAndPartition(t *testing.T) {
 	c.build()
 	c.up()
 
-	c.checkAdminNeedsToken()
-	c.checkStreamsNeedToken()
+	c.checkAccess()
 	w := c.startWriters()
 	c.mustRun("docker", "kill", c.containerID(2))
 	w.more(100)
@@ -112,8 +113,13 @@ func (c *composeCluster) build() {
 
 // up starts the project and registers its removal as a test cleanup.
 func (c *composeCluster) up() {
-	secrets := filepath.Join(c.t.TempDir(), "secrets")
-	c.mustRun("./secrets.sh", secrets)
+	secrets := c.t.TempDir()
+	secret := c.mustRun("docker", "run", "--rm", "--entrypoint=/clusterkit", c.image, "keys", "generate")
+	file := filepath.Join(secrets, "secret")
+	// The containers read the file as another user, whatever the umask is.
+	if err := errors.Join(os.WriteFile(file, []byte(secret), 0o600), os.Chmod(file, 0o644)); err != nil {
+		c.t.Fatal(err)
+	}
 	c.env = []string{"CLUSTERKIT_IMAGE=" + c.image, "CLUSTERKIT_SECRETS=" + secrets}
 	for i := 1; i <= 5; i++ {
 		for _, kind := range []struct {
@@ -190,29 +196,41 @@ func (c *composeCluster) waitHealthyAndUnprivileged(n int) {
 	}
 }
 
-// checkAdminNeedsToken checks that the published port rejects an admin operation without the token.
-func (c *composeCluster) checkAdminNeedsToken() {
+// checkAccess checks that the published API needs HTTPS, and that operations and streams need the token too.
+func (c *composeCluster) checkAccess() {
 	c.t.Helper()
-	resp, err := c.client.Post("http://"+c.http[0]+"/nodes/node-2/drain", "application/json", nil)
-	if err != nil {
-		c.t.Fatal(err)
+	show := func(part string) string {
+		return c.mustRun("docker", "exec", c.containerID(1), "/clusterkit", "keys", "show", part)
 	}
-	_ = resp.Body.Close()
-	if resp.StatusCode != http.StatusUnauthorized {
-		c.t.Errorf("drain without the token: got %s, want 401", resp.Status)
-	}
-}
-
-// checkStreamsNeedToken checks that the published port rejects a client stream without the token.
-func (c *composeCluster) checkStreamsNeedToken() {
-	c.t.Helper()
-	resp, err := c.client.Post("http://"+c.http[0]+"/streams", "", nil)
-	if err != nil {
-		c.t.Fatal(err)
-	}
-	_ = resp.Body.Close()
-	if resp.StatusCode != http.StatusUnauthorized {
-		c.t.Errorf("stream without the token: got %s, want 401", resp.Status)
+	roots := x509.NewCertPool()
+	roots.AppendCertsFromPEM([]byte(show("ca")))
+	client := c.client
+	client.Transport = &http.Transport{TLSClientConfig: &tls.Config{RootCAs: roots}, DisableKeepAlives: true}
+	for _, test := range []struct {
+		scheme, path, token string
+		want                int
+	}{
+		{"http", "/rebalance/resume", "", http.StatusBadRequest},
+		{"https", "/rebalance/resume", "", http.StatusUnauthorized},
+		{"https", "/streams", "", http.StatusUnauthorized},
+		{"https", "/rebalance/resume", show("token"), http.StatusOK},
+	} {
+		target := test.scheme + "://" + c.http[0] + test.path
+		req, err := http.NewRequestWithContext(c.t.Context(), http.MethodPost, target, nil)
+		if err != nil {
+			c.t.Fatal(err)
+		}
+		if test.token != "" {
+			req.Header.Set("Authorization", "Bearer "+test.token)
+		}
+		resp, err := client.Do(req)
+		if err != nil {
+			c.t.Fatal(err)
+		}
+		_ = resp.Body.Close()
+		if resp.StatusCode != test.want {
+			c.t.Errorf("POST %s, with token %t: got %s, want %d", target, test.token != "", resp.Status, test.want)
+		}
 	}
 }
 

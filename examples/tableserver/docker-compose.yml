@@ -10,16 +10,14 @@
 # (docker network connect --ip 10.213.7.13 …). If the subnet or the ports are in
 # use, override CLUSTERKIT_NET and the port variables.
 #
-# The cluster port uses mutual TLS, and gossip is encrypted. secrets.sh generates
-# the certificates and keys in bin/secrets. Admin operations need the token in
-# nodes.env. The HTTP APIs use plain HTTP (TLS_HTTP is unset) and are published on
-# loopback only. Each node mounts a certificate directory, because a container would
-# not see the replacement of an individually mounted file.
+# The nodes share one secret, which make compose-up generates in bin/secrets. Their
+# APIs therefore use HTTPS. The stores use plain HTTP (TLS_HTTP is unset), so all ports
+# are published on loopback only.
 
 x-node: &node
   image: ${CLUSTERKIT_IMAGE:-clusterkit-tableserver} # made by scripts/image.sh
   restart: unless-stopped
-  env_file: ${CLUSTERKIT_SECRETS:-../../bin/secrets}/nodes.env # GOSSIP_KEYS, AUTH_TOKEN
+  secrets: [cluster]
   stop_grace_period: 20s # time to hand over primary roles
   read_only: true
   cap_drop: [ALL]
@@ -29,9 +27,7 @@ x-environment: &environment
   INITIAL_MEMBERS: "node-1=${CLUSTERKIT_NET:-10.213.7}.11:8080,node-2=${CLUSTERKIT_NET:-10.213.7}.12:8080,node-3=${CLUSTERKIT_NET:-10.213.7}.13:8080,node-4=${CLUSTERKIT_NET:-10.213.7}.14:8080,node-5=${CLUSTERKIT_NET:-10.213.7}.15:8080"
   PARTITION_COUNT: "64"
   REPLICATION_FACTOR: "3"
-  TLS_CA: /secrets/ca.pem
-  TLS_CERT: /secrets/node.pem
-  TLS_KEY: /secrets/node-key.pem
+  CLUSTER_SECRET_FILE: /run/secrets/cluster
 
 services:
   node-1:
@@ -43,9 +39,7 @@ services:
       KV_ADVERTISE: ${CLUSTERKIT_NET:-10.213.7}.11:8180
     ports: ["127.0.0.1:${CLUSTERKIT_HTTP_1:-8081}:8080", "127.0.0.1:${CLUSTERKIT_KV_1:-8181}:8180"]
     networks: {cluster: {ipv4_address: "${CLUSTERKIT_NET:-10.213.7}.11"}}
-    volumes:
-      - node-1:/data
-      - ${CLUSTERKIT_SECRETS:-../../bin/secrets}/node-1:/secrets:ro
+    volumes: ["node-1:/data"]
 
   node-2:
     <<: *node
@@ -56,9 +50,7 @@ services:
       KV_ADVERTISE: ${CLUSTERKIT_NET:-10.213.7}.12:8180
     ports: ["127.0.0.1:${CLUSTERKIT_HTTP_2:-8082}:8080", "127.0.0.1:${CLUSTERKIT_KV_2:-8182}:8180"]
     networks: {cluster: {ipv4_address: "${CLUSTERKIT_NET:-10.213.7}.12"}}
-    volumes:
-      - node-2:/data
-      - ${CLUSTERKIT_SECRETS:-../../bin/secrets}/node-2:/secrets:ro
+    volumes: ["node-2:/data"]
 
   node-3:
     <<: *node
@@ -69,9 +61,7 @@ services:
       KV_ADVERTISE: ${CLUSTERKIT_NET:-10.213.7}.13:8180
     ports: ["127.0.0.1:${CLUSTERKIT_HTTP_3:-8083}:8080", "127.0.0.1:${CLUSTERKIT_KV_3:-8183}:8180"]
     networks: {cluster: {ipv4_address: "${CLUSTERKIT_NET:-10.213.7}.13"}}
-    volumes:
-      - node-3:/data
-      - ${CLUSTERKIT_SECRETS:-../../bin/secrets}/node-3:/secrets:ro
+    volumes: ["node-3:/data"]
 
   node-4:
     <<: *node
@@ -82,9 +72,7 @@ services:
       KV_ADVERTISE: ${CLUSTERKIT_NET:-10.213.7}.14:8180
     ports: ["127.0.0.1:${CLUSTERKIT_HTTP_4:-8084}:8080", "127.0.0.1:${CLUSTERKIT_KV_4:-8184}:8180"]
     networks: {cluster: {ipv4_address: "${CLUSTERKIT_NET:-10.213.7}.14"}}
-    volumes:
-      - node-4:/data
-      - ${CLUSTERKIT_SECRETS:-../../bin/secrets}/node-4:/secrets:ro
+    volumes: ["node-4:/data"]
 
   node-5:
     <<: *node
@@ -95,9 +83,12 @@ services:
       KV_ADVERTISE: ${CLUSTERKIT_NET:-10.213.7}.15:8180
     ports: ["127.0.0.1:${CLUSTERKIT_HTTP_5:-8085}:8080", "127.0.0.1:${CLUSTERKIT_KV_5:-8185}:8180"]
     networks: {cluster: {ipv4_address: "${CLUSTERKIT_NET:-10.213.7}.15"}}
-    volumes:
-      - node-5:/data
-      - ${CLUSTERKIT_SECRETS:-../../bin/secrets}/node-5:/secrets:ro
+    volumes: ["node-5:/data"]
+
+secrets:
+  cluster:
+    # Compose mounts the file with its own mode. Let user 65532 read it, and hide it in a private directory.
+    file: ${CLUSTERKIT_SECRETS:-../../bin/secrets}/secret
 
 networks:
   cluster:

@@ -6,4 +6,7 @@ import (
 	"github.com/skshohagmiah/clusterkit/examples/tableserver/client"
 )
 
-var seeds []string
+var (
+	seeds  []string
+	secret string
+)
