@@ -196,10 +196,17 @@ func (o *failoverOptions) measureOutage(ctx context.Context, t *command.Trial, k
 	}
 	err = probe.waitForWrites(ctx, failoverMargin)
 	healed := time.Now()
-	if !victim.Running() || k.fault.Name == killAll.Name {
+	isStopped := !victim.Running()
+	if isStopped || k.fault.Name == killAll.Name {
 		o.lastStart = healed // heal starts it
 	}
-	if err := errors.Join(err, heal(ctx), t.Settle(ctx), probe.waitForWrites(ctx, failoverMargin)); err != nil {
+	err = errors.Join(err, heal(ctx))
+	if err == nil && isStopped && t.Cluster != nil {
+		if err = victim.WaitReady(ctx); err == nil {
+			t.AddCost("start until ready, "+k.name, "ms", milliseconds(time.Since(healed)))
+		}
+	}
+	if err := errors.Join(err, t.Settle(ctx), probe.waitForWrites(ctx, failoverMargin)); err != nil {
 		return err
 	}
 	settled := time.Now()

@@ -77,7 +77,8 @@ func setUpRun(flags command.Flags, kinds []workload.Kind) command.Run {
 		fault.All(), func(f fault.Fault) string { return f.Name })
 	flags.Numbers(&o.callers, "callers", "", "numbers of callers in a closed loop (default without -rate: 64)")
 	flags.Numbers(&o.rates, "rate", "", "operations per second in an open loop")
-	flags.BoolVar(&o.Spec.TLS, "tls", false, "secure ClusterKit nodes with TLS")
+	flags.BoolVar(&o.Spec.TLS, "tls", false, "secure ClusterKit nodes with certificate files")
+	flags.BoolVar(&o.Spec.Secret, "secret", false, "secure ClusterKit nodes with a secret")
 	flags.IntVar(&o.keys, "keys", 0, "number of keys (default: depends on the workload)")
 	flags.IntVar(&o.valueSize, "value-size", 100, "value size in bytes")
 	flags.DurationVar(&o.duration, "duration", 10*time.Second, "length of each load")
@@ -102,7 +103,7 @@ func (o *runOptions) useDeployed(flags command.Flags, addrs string) error {
 		}
 		return nil
 	}
-	for _, name := range []string{"system", "nodes", "partitions", "tls", "fault", "round-trip"} {
+	for _, name := range []string{"system", "nodes", "partitions", "tls", "secret", "fault", "round-trip"} {
 		if flags.IsSet(name) {
 			return fmt.Errorf("-%s applies only to a cluster that the harness starts: remove it or -addr", name)
 		}
@@ -122,7 +123,7 @@ func (o *runOptions) run(ctx context.Context, env *command.Env) (err error) {
 	}
 	o.margin = cmp.Or(o.margin, o.duration/3)
 	programs := o.Programs()
-	if o.Spec.TLS {
+	if o.Spec.IsSecure() {
 		programs = append(programs, cluster.CLIProgram)
 	}
 	for _, f := range o.faults {

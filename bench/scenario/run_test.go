@@ -26,9 +26,10 @@ func TestRun_DrivesADeployedCluster(t *testing.T) {
 		t.Skip("builds and starts real clusters; make test-long runs it")
 	}
 	const token = "a-token-of-this-test-with-enough-characters"
-	for name, secure := range map[string]bool{"token": false, "token and TLS": true} {
+	specs := map[string]cluster.Spec{"token": {}, "token and TLS": {TLS: true}, "token and secret": {Secret: true}}
+	for name, spec := range specs {
 		t.Run(name, func(t *testing.T) {
-			spec := cluster.Spec{Dir: t.TempDir(), Nodes: 3, TLS: secure, Env: map[string]string{"AUTH_TOKEN": token}}
+			spec.Dir, spec.Nodes, spec.Env = t.TempDir(), 3, map[string]string{"AUTH_TOKEN": token}
 			d, err := system.TableServer.Start(t.Context(), spec)
 			must(t, err)
 			defer d.Close()
@@ -41,7 +42,10 @@ func TestRun_DrivesADeployedCluster(t *testing.T) {
 			results := filepath.Join(t.TempDir(), "results.json")
 			addr := d.Nodes()[1].Addr(cluster.HTTP)
 			args := "run -workload write,read,overwrite -keys 300 -duration 500ms -addr " + addr
-			ca := "CLUSTERKIT_CA=" + cluster.Of(d).Spec.Env["TLS_CA"]
+			ca := "CLUSTERKIT_CA="
+			if spec.IsSecure() {
+				ca += cluster.Of(d).CAFile()
+			}
 			if output, err := runStoreCommand(t, args+" -o "+results, ca, "CLUSTERKIT_TOKEN="+token); err != nil {
 				t.Fatalf("%v:\n%s", err, output)
 			}
@@ -134,6 +138,8 @@ func TestMeasurements_ReportTheirMetrics(t *testing.T) {
 		{"run -workload overwrite -rate 50 -duration 1s", "overwrite, 50/s: p99"},
 		{"run -workload write -rate 10000000 -duration 1s", "cannot sustain"},
 		{"failover -kinds stop-leader,pause-leader -trials 1", "outage, stop-leader, return of the node"},
+		{"failover -system table-certificates -kinds kill-follower -trials 1", "start until ready, kill-follower"},
+		{"failover -system table-secret -kinds kill-follower -trials 1", "start until ready, kill-follower"},
 		{"form -nodes 1 -joins 3", "join, p99"},
 		{"run -workload write -rate 200 -fault stall -duration 3s", "stall: p99"},
 		{"failover -kinds kill-all -trials 1", "outage, kill-all"},

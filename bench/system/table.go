@@ -26,6 +26,9 @@ var (
 	// TableLease50ms and TableLease20ms are like Table, but fail over sooner from a node that hangs or is lost.
 	TableLease50ms = tableWithLease(50 * time.Millisecond)
 	TableLease20ms = tableWithLease(20 * time.Millisecond)
+	// TableCertificates and TableSecret are like Table, but use TLS: with certificate files, and with a secret.
+	TableCertificates = secureTable("table-certificates", false)
+	TableSecret       = secureTable("table-secret", true)
 )
 
 // TableStale is like Table, but its client reads with GetStale. It shows that the linearizability check can fail.
@@ -55,6 +58,17 @@ func (r staleReader) Get(ctx context.Context, key string) (string, error) {
 func tableWithLease(lease time.Duration) cluster.System {
 	options := clusterkit.Options{Failover: clusterkit.Failover{MinLease: lease}}
 	return tableSystem("table-lease-"+lease.String(), "3 disks", options, dialTable)
+}
+
+func secureTable(name string, hasSecret bool) cluster.System {
+	system := tableSystem(name, "3 disks", clusterkit.Options{}, dialTable)
+	system.Programs = append(system.Programs, cluster.CLIProgram)
+	startSystem := system.Start
+	system.Start = func(ctx context.Context, spec cluster.Spec) (cluster.Deployment, error) {
+		spec.TLS, spec.Secret = !hasSecret, hasSecret
+		return startSystem(ctx, spec)
+	}
+	return system
 }
 
 func tableSystem(name, durability string, options clusterkit.Options, dial dialFunc) cluster.System {

@@ -32,7 +32,7 @@ type Cluster struct {
 }
 
 // New prepares a cluster of the given program without starting it. The caller must close it.
-// With spec.Network, nodes get a random AUTH_TOKEN, and INSECURE=true unless spec.TLS is set.
+// With spec.Network, nodes get a random AUTH_TOKEN, and INSECURE=true unless spec.IsSecure.
 func New(ctx context.Context, program string, spec Spec) (*Cluster, error) {
 	spec.Nodes = cmp.Or(spec.Nodes, 5)
 	spec.Partitions = cmp.Or(spec.Partitions, 64)
@@ -44,7 +44,7 @@ func New(ctx context.Context, program string, spec Spec) (*Cluster, error) {
 	}
 	if spec.Network != nil {
 		env["AUTH_TOKEN"] = rand.Text() + rand.Text()
-		env["INSECURE"] = strconv.FormatBool(!spec.TLS)
+		env["INSECURE"] = strconv.FormatBool(!spec.IsSecure())
 	}
 	maps.Copy(env, spec.Env)
 	spec.Env = env
@@ -53,8 +53,8 @@ func New(ctx context.Context, program string, spec Spec) (*Cluster, error) {
 		MaxIdleConnsPerHost: 512,
 		IdleConnTimeout:     30 * time.Second,
 	}}
-	if spec.TLS {
-		if err := c.createAuthority(ctx); err != nil {
+	if spec.IsSecure() {
+		if err := c.createCredentials(ctx); err != nil {
 			return nil, err
 		}
 	}
@@ -113,7 +113,10 @@ func (c *Cluster) AddNode(ctx context.Context) (*Node, error) {
 	} else {
 		n.Setenv("JOIN_ADDR", c.nodes[0].Addr(HTTP))
 	}
-	if c.Spec.TLS {
+	if c.Spec.IsSecure() {
+		n.scheme = "https"
+	}
+	if c.Spec.TLS && !c.Spec.Secret {
 		err = c.issueCertificate(ctx, n)
 	}
 	if err == nil && c.Spec.Prepare != nil {

@@ -49,11 +49,16 @@ type Spec struct {
 	Env map[string]string
 	// Network gives each node its own host. If it is nil, nodes use free loopback ports.
 	Network *network.Network
-	// TLS enables certificates, HTTPS and gossip encryption. It builds CLIProgram.
+	// TLS enables HTTPS and encryption between nodes, with certificate files and a gossip key. It builds CLIProgram.
 	TLS bool
+	// Secret does the same with a secret, and takes precedence over TLS.
+	Secret bool
 	// Prepare, if set, is called for each node before its first start.
 	Prepare func(*Node) error
 }
+
+// IsSecure reports whether the nodes have certificate files or a secret.
+func (s Spec) IsSecure() bool { return s.TLS || s.Secret }
 
 // Deployment is a running System.
 type Deployment interface {
