@@ -145,7 +145,7 @@ up() {
 	start kubelet bin/kubelet --config kubelet.yaml --kubeconfig "$KUBECONFIG" --root-dir "$K/kubelet" --cert-dir pki --hostname-override node-a --node-ip $api
 }
 
-# prepare creates the Secrets as in docs/deployment.md, the volumes, and a Kustomize overlay for each kind.
+# prepare creates the Secret as in docs/deployment.md, the volumes, and a Kustomize overlay for each kind.
 prepare() {
 	for _ in {1..120}; do kubectl get node/node-a serviceaccount/default >/dev/null 2>&1 && break; sleep 0.5; done
 	overlay statefulset stateful-1
@@ -161,11 +161,8 @@ prepare() {
 		YAML
 	done
 	cd pki
-	clusterkit cert ca && clusterkit cert node --any
-	clusterkit keys generate >gossip-keys && clusterkit keys generate >auth-token
-	kubectl create secret generic app-keys --from-file=gossip-keys --from-file=auth-token
-	kubectl create secret generic app-certificate --from-file=ca.crt=certs/ca.pem \
-		--from-file=tls.crt=certs/node.pem --from-file=tls.key=certs/node-key.pem
+	clusterkit keys generate >secret
+	kubectl create secret generic app-secret --from-file=secret
 } >logs/prepare.log
 
 overlay() { # overlay KIND TAG

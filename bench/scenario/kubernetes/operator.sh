@@ -1,6 +1,7 @@
 # shellcheck shell=bash
 # The functions that the steps call. They follow docs/deployment.md. KIND is statefulset or deployment.
 set -euo pipefail
+export CLUSTER_SECRET_FILE=pki/secret
 ready='{.status.conditions[?(@.type=="Ready")].status}'
 
 # pods JSONPATH prints one line for each pod.
@@ -40,7 +41,7 @@ operate() (
 	coproc { exec kubectl port-forward "$1" :8080; }
 	trap 'kill $COPROC_PID' EXIT
 	read -r _ _ address _ <&"${COPROC[0]}" # Forwarding from 127.0.0.1:PORT -> 8080
-	CLUSTERKIT_TOKEN_FILE=pki/auth-token clusterkit "${@:2}" --addr "$address"
+	clusterkit "${@:2}" --addr "$address"
 )
 
 # offline ARGUMENTS runs the CLI on the volume of app-2. Commas separate the arguments.

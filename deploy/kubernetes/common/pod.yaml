@@ -48,14 +48,12 @@ spec:
             - {name: BOOTSTRAP_EXPECT, value: "3"}
             - {name: PARTITION_COUNT, value: "64"} # for a new cluster; "clusterkit split" doubles it
             - {name: WITHDRAW, value: 4s} # A pod that stops keeps serving until the load balancers have noticed.
-            - {name: TLS_CA, value: /secrets/ca.crt}
-            - {name: TLS_CERT, value: /secrets/tls.crt}
-            - {name: TLS_KEY, value: /secrets/tls.key}
-            - {name: GOSSIP_KEYS_FILE, value: /secrets/gossip-keys}
-            - {name: AUTH_TOKEN_FILE, value: /secrets/auth-token}
-          ports: # Only the first may pass through a service mesh.
+            - {name: CLUSTER_SECRET_FILE, value: /secrets/secret}
+            # A copy of the volumes in another namespace refuses to start, so it cannot join the original.
+            - {name: CLUSTER_NAME, valueFrom: {fieldRef: {fieldPath: metadata.namespace}}}
+          ports: # Let only the first pass through a service mesh.
             - {name: http, containerPort: 9080} # your server
-            - {name: api, containerPort: 8080} # the node's API, dashboard and metrics
+            - {name: api, containerPort: 8080} # the node's API, dashboard and metrics: HTTPS, except for probes
             - {name: cluster, containerPort: 9001}
             - {name: gossip, containerPort: 10001, protocol: TCP}
             - {name: gossip-udp, containerPort: 10001, protocol: UDP}
@@ -69,10 +67,5 @@ spec:
           securityContext: {readOnlyRootFilesystem: true, allowPrivilegeEscalation: false, capabilities: {drop: [ALL]}}
           volumeMounts:
             - {name: data, mountPath: /data}
-            - {name: secrets, mountPath: /secrets, readOnly: true} # no subPath, which would block Secret updates
-      volumes:
-        - name: secrets
-          projected:
-            defaultMode: 0440
-            # The certificate needs the DNS name node.clusterkit. The nodes reload it when it changes.
-            sources: [{secret: {name: app-certificate}}, {secret: {name: app-keys}}]
+            - {name: secrets, mountPath: /secrets, readOnly: true}
+      volumes: [{name: secrets, secret: {secretName: app-secret, defaultMode: 0440}}] # A node reads it when it starts.

@@ -6,7 +6,7 @@ spec:
   selector: {app: app}
   ports: [{name: http, port: 80, targetPort: http}]
 ---
-# The name app-nodes resolves to all pods. If Go clients use a longer form of it, add that to HTTP_NAMES.
+# The name app-nodes resolves to all pods. Nodes and Go clients find the cluster by it.
 apiVersion: v1
 kind: Service
 metadata: {name: app-nodes}
