@@ -134,11 +134,13 @@ step_redis() { ## examples/redis on real processes; needs redis-server
 	in_modules examples run_tests -count=1 -tags redis ./redis
 }
 
-step_alerts() { ## the alert rules on written series, and on those of a few cells of the matrix; needs Prometheus
+step_alerts() { ## the alert rules on written series and cells of the matrix, and the manual's scrape; needs Prometheus
 	need_prometheus
 	promtool check config deploy/monitoring/prometheus.yml
 	promtool test rules deploy/monitoring/*_test.yml
 	run_tests -short -run '^TestAlerts' $matrix -args -promtool promtool
+	build_node
+	run_tests -count=1 -run '^TestManual' ./deploy/monitoring -args -node "$PWD/bin/tableserver" -prometheus prometheus
 }
 
 # The long tier. Some steps measure time, CPU or memory, and need an idle machine.

@@ -1,5 +1,5 @@
 // Package monitoring tests the Prometheus configuration and alert rules in this directory, which
-// docs/monitoring.md describes. The test runs a real Prometheus against a cluster and kills nodes. Run it
+// docs/monitoring.md describes. The tests run a real Prometheus against a cluster and kill nodes. Run them
 // with `scripts/test.sh monitoring`.
 package monitoring
 
@@ -82,44 +82,57 @@ func must(t *testing.T, err error) {
 	}
 }
 
-// startMonitoredCluster returns when Prometheus has scraped three healthy nodes.
-func startMonitoredCluster(t *testing.T) (*cluster.Cluster, *promServer) {
+// needPrograms returns a context that limits a test with real processes.
+func needPrograms(t *testing.T, timeout time.Duration) context.Context {
 	if *node == "" || *prometheus == "" {
 		t.Skip("`scripts/test.sh monitoring` runs this: it needs a node program and Prometheus")
 	}
-	ctx, cancel := context.WithTimeout(t.Context(), 5*time.Minute)
+	ctx, cancel := context.WithTimeout(t.Context(), timeout)
 	t.Cleanup(cancel)
-	c, err := cluster.New(ctx, *node, cluster.Spec{Dir: t.TempDir(), Nodes: 3, Partitions: 16, Replicas: 3})
+	return ctx
+}
+
+func readFile(t *testing.T, name string) string {
+	t.Helper()
+	content, err := os.ReadFile(name)
+	must(t, err)
+	return string(content)
+}
+
+// startMonitoredCluster returns when Prometheus has scraped three healthy nodes, with the configuration in this
+// directory.
+func startMonitoredCluster(t *testing.T) (*cluster.Cluster, *promServer) {
+	ctx := needPrograms(t, 5*time.Minute)
+	c, err := cluster.New(ctx, *node, cluster.Spec{Dir: t.TempDir(), Nodes: 3, Partitions: 16, Secret: true})
 	must(t, err)
 	t.Cleanup(func() { c.Close() })
 	must(t, c.Form(ctx))
-	prom := startPrometheus(t, ctx, c)
+	config := strings.Replace(readFile(t, "prometheus.yml"), "clusterkit-ca.pem", c.CAFile(), 1)
+	for i, n := range c.Nodes() {
+		config = strings.Replace(config, fmt.Sprintf("10.0.0.%d:8080", i+1), n.Addr(cluster.HTTP), 1)
+	}
+	prom := startPrometheus(t, ctx, t.TempDir(), config)
 	prom.awaitQuery(`job:clusterkit_quorum:bool == 1 and on () sum(up) == 3 unless on () ALERTS`)
 	return c, prom
 }
 
-// startPrometheus starts Prometheus with the configuration in this directory, modified to scrape the
-// nodes of c every second.
-func startPrometheus(t *testing.T, ctx context.Context, c *cluster.Cluster) *promServer {
+// reservePorts returns a node that is never started. No other test gets its ports.
+func reservePorts(t *testing.T) *cluster.Node {
 	t.Helper()
-	dir := t.TempDir()
-	for _, name := range []string{"prometheus.yml", "alerts.yml"} {
-		b, err := os.ReadFile(name)
-		if err != nil {
-			t.Fatal(err)
-		}
-		text := strings.ReplaceAll(string(b), "interval: 15s", "interval: 1s")
-		for i, n := range c.Nodes() {
-			text = strings.Replace(text, fmt.Sprintf("10.0.0.%d:8080", i+1), n.Addr(cluster.HTTP), 1)
-		}
-		if err := os.WriteFile(filepath.Join(dir, name), []byte(text), 0o600); err != nil {
-			t.Fatal(err)
-		}
+	spare, err := cluster.NewNode(cluster.Spec{Dir: t.TempDir()}, 1)
+	must(t, err)
+	t.Cleanup(spare.Close)
+	return spare
+}
+
+// startPrometheus writes a configuration and our rules into dir, and starts Prometheus. Their intervals become 1 s.
+func startPrometheus(t *testing.T, ctx context.Context, dir, config string) *promServer {
+	t.Helper()
+	for name, text := range map[string]string{"prometheus.yml": config, "alerts.yml": readFile(t, "alerts.yml")} {
+		text = strings.ReplaceAll(text, "interval: 15s", "interval: 1s")
+		must(t, os.WriteFile(filepath.Join(dir, name), []byte(text), 0o600))
 	}
-	spare, err := c.AddNode(ctx) // never started; Prometheus uses its free HTTP address
-	if err != nil {
-		t.Fatal(err)
-	}
+	spare := reservePorts(t)
 	configFile := filepath.Join(dir, "prometheus.yml")
 	cmd := exec.CommandContext(ctx, *prometheus, "--config.file="+configFile,
 		"--storage.tsdb.path="+filepath.Join(dir, "data"), "--web.listen-address="+spare.Addr(cluster.HTTP))
