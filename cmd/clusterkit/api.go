@@ -144,7 +144,10 @@ func (f tlsFlags) explainDistrust() string {
 }
 
 // newHTTPClient returns a client with timeouts for every phase except reading the body, which
-// may be an event stream. Keep-alives are off, because a command sends only a few requests.
+// may be an event stream. It keeps no idle connection, because a command sends only a few requests.
+//
+// DisableKeepAlives would ask the node to close first. Its kernel would then respond to our closing TLS alert with a
+// reset, which ends a "kubectl port-forward".
 func (a apiClient) newHTTPClient() (*http.Client, error) {
 	tlsConfig, err := a.tlsConfig()
 	if err != nil {
@@ -158,7 +161,7 @@ func (a apiClient) newHTTPClient() (*http.Client, error) {
 		Transport: &http.Transport{
 			DialContext: dial, TLSClientConfig: tlsConfig, TLSHandshakeTimeout: dialTimeout,
 			ResponseHeaderTimeout: cmp.Or(a.headerTimeout, responseTimeout),
-			ExpectContinueTimeout: responseTimeout, DisableKeepAlives: true,
+			ExpectContinueTimeout: responseTimeout, MaxIdleConnsPerHost: -1,
 		},
 		// The API never redirects, so a redirect comes from some other server.
 		CheckRedirect: func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse },
