@@ -82,7 +82,8 @@ func (*keysShowCmd) Help() string {
     curl --cacert ca.pem https://10.0.0.1:8080/status
 
 ` + "The certificate is public. It is valid only for localhost, node.clusterkit and the hosts in --host, because " +
-		"every node can sign with it. Before you import it into a browser, list exactly your nodes there.\n\n" +
+		"every node can sign with it. Before you import it into a browser, list exactly your nodes there. " +
+		"A client that dials an IP address, even 127.0.0.1, needs the node's own IP address in that list.\n\n" +
 		"The token allows every operation and all data, but does not let its holder act as a node. Neither reveals " +
 		"the secret. For a list of secrets, the command prints all authorities, and the token of the first."
 }

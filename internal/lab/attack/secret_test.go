@@ -23,6 +23,7 @@ import (
 	"time"
 
 	"github.com/skshohagmiah/clusterkit/client"
+	"github.com/skshohagmiah/clusterkit/internal/auth/secret"
 	"github.com/skshohagmiah/clusterkit/internal/lab/cluster"
 	"github.com/skshohagmiah/clusterkit/replica"
 )
@@ -40,11 +41,11 @@ func TestPrintedCredentials_DoNotMakeANode(t *testing.T) {
 	}
 	s.checkClusterPortRefuses(nil, presenting(noCertificate))
 
-	// The token has as many bytes as a secret and a gossip key.
+	// The token has enough bytes for a secret and a gossip key.
 	tokenBytes, err := hex.DecodeString(c.token)
 	must(t, err)
 	s.checkGossipRefuses(tokenBytes)
-	fromToken := fromSecret(t, base64.StdEncoding.EncodeToString(tokenBytes))
+	fromToken := fromSecret(t, secret.Encode([secret.RandomBytes]byte(tokenBytes)))
 	s.checkAccess("the token as a secret", fromToken, false)
 
 	s.checkJoinFails("AUTH_TOKEN="+c.token, "INSECURE=true")
