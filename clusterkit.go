@@ -382,8 +382,8 @@ func (s Streams) Listen(protocol string) (net.Listener, error) {
 // They connect to Options.HTTPAddr with DialStream of package client. The NodeID of their streams
 // is empty.
 //
-// A client must present an operators' token or a client certificate, or prove that it can read this
-// node's DataDir. With Security.Insecure and no AuthToken, any client may connect. A client with one
+// A client must present an operators' token or a client certificate, or hold the secret. Without a secret, reading
+// this node's DataDir suffices. With Security.Insecure and no AuthToken, any client may connect. A client with one
 // of Security.Roles may connect only if ClientRole.Streams lists the protocol.
 func (s Streams) ListenClients(protocol string) (net.Listener, error) {
 	return s.connections.ListenClients(protocol)

@@ -352,8 +352,8 @@ type Security struct {
 	// It has 16 to 512 characters and must be the same on all nodes. Generate one with
 	// "head -c 32 /dev/urandom | base64". Default: none.
 	//
-	// The node also accepts the token of Secret, which "clusterkit keys show" prints, or without Secret the one in
-	// the file operator-token in DataDir. On the node's machine, the clusterkit command needs only to read DataDir.
+	// The node also accepts the token of Secret, which "clusterkit keys show" prints. Without Secret, it accepts
+	// the one in the file operator-token in DataDir, which the clusterkit command uses on the node's machine.
 	AuthToken string
 	// Authorize replaces the check of AuthToken and of Secret's token. It returns nil to accept a request. An error
 	// that wraps ErrDenied results in status 403 and any other error in 401, with the error's message.

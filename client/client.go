@@ -107,8 +107,7 @@ func WithService(name string) Option { return func(o *options) { o.service = nam
 // a node, and has the rights of an operator. It never sends the secret. Give it both secrets throughout a rotation.
 //
 // A holder of the secret can also act as a node. For a program that must not, use WithCertificates with the output of
-// "clusterkit keys show ca", and WithAuthToken with the token of a role. If you add WithAuthToken to WithSecret, the
-// client has only the rights of that token.
+// "clusterkit keys show ca", and WithAuthToken with the token of a role. WithSecret excludes both, and WithTLS.
 //
 // Transport uses TLS too, which the servers of Run and Mount accept. With WithService it follows the request's URL,
 // because the secret does not change the program's other servers.
@@ -247,10 +246,6 @@ func (c *Client) newServiceClient() *http.Client {
 	if transport.TLSClientConfig != nil {
 		transport.TLSClientConfig.NextProtos = nil
 	}
-	if c.opts.secret != nil && c.opts.token != "" {
-		// That certificate names no role, so a node with roles would refuse it without the token.
-		transport.TLSClientConfig.Certificates = nil
-	}
 	return pool
 }
 
@@ -312,8 +307,9 @@ func (o *options) validate() error {
 		return errors.New("client: WithAuthToken: the token contains a line break: trim it")
 	case o.tls != nil && o.loadTLS != nil:
 		return errors.New("client: WithTLS and WithCertificates exclude each other: use one")
-	case o.secret != nil && (o.tls != nil || o.loadTLS != nil):
-		return errors.New("client: WithSecret excludes WithTLS and WithCertificates: use one")
+	case o.secret != nil && (o.tls != nil || o.loadTLS != nil || o.token != ""):
+		return errors.New("client: WithSecret makes the client an operator, and excludes WithTLS, WithCertificates " +
+			"and WithAuthToken: for fewer rights, replace it with the output of `clusterkit keys show ca`")
 	}
 	return nil
 }
@@ -328,7 +324,7 @@ func (o *options) prepareTLS() (err error) {
 	case o.secret != nil:
 		secrets, err := secret.Parse(*o.secret)
 		if err == nil {
-			o.tls, err = clientauth.DeriveTLS(secrets, o.token != "")
+			o.tls, err = clientauth.DeriveTLS(secrets, false)
 		}
 		if err != nil {
 			return fmt.Errorf("client: WithSecret: %w", err)

@@ -143,7 +143,7 @@ func TestWithSecret_VerifiesAndAuthenticates(t *testing.T) {
 		"the secret":     {[]client.Option{client.WithSecret(secret + "\n")}, ""},
 		"a list":         {[]client.Option{client.WithSecret(other + "," + secret)}, ""},
 		"another secret": {[]client.Option{client.WithSecret(other)}, "different secret"},
-		"a wrong token":  {[]client.Option{client.WithSecret(secret), client.WithAuthToken("wrong")}, "WithAuthToken"},
+		"with a token":   {[]client.Option{client.WithSecret(secret), client.WithAuthToken("a")}, "excludes"},
 		"an empty text":  {[]client.Option{client.WithSecret("")}, "WithSecret: it is empty"},
 		"with WithTLS":   {[]client.Option{client.WithSecret(secret), client.WithTLS(&tls.Config{})}, "excludes"},
 		"nothing":        {nil, "WithSecret"},
@@ -167,14 +167,9 @@ func TestWithSecret_VerifiesAndAuthenticates(t *testing.T) {
 func TestWithSecret_TransportReachesEachKindOfServer(t *testing.T) {
 	t.Parallel()
 	secret := authority.NewSecret()
-	const roleToken = "the-token-of-a-role"
-	addr := startSecretNode(t, clusterkit.Security{
-		Secret: secret, Roles: []clusterkit.ClientRole{{Name: "shop", Tokens: []string{roleToken}}},
-	})
-	for _, test := range [][3]string{{"", "", "true"}, {"", roleToken, "true"}, {"plain", "", "false"}} {
-		service, token, wantTLS := test[0], test[1], test[2]
-		c, err := client.New([]string{addr},
-			client.WithSecret(secret), client.WithService(service), client.WithAuthToken(token))
+	addr := startSecretNode(t, clusterkit.Security{Secret: secret, Roles: []clusterkit.ClientRole{{Name: "shop"}}})
+	for service, wantTLS := range map[string]string{"": "true", "plain": "false"} {
+		c, err := client.New([]string{addr}, client.WithSecret(secret), client.WithService(service))
 		if err != nil {
 			t.Fatal(err)
 		}

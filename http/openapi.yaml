@@ -7,7 +7,7 @@ info:
     parameters and fields are rejected. Any node accepts an operation and responds with {"version": N}, the topology
     version that it has applied afterwards. An operation whose outcome is unknown can be retried. No endpoint adds a
     node: nodes join through gossip, and the leader admits them. Operations require the header Authorization: Bearer
-    TOKEN, with either the cluster's token or the node's own, which is in the file operator-token in its DataDir.
+    TOKEN, with the cluster's token. A node without a secret also has its own, in the file operator-token in its DataDir.
     A cluster can also require the token for reads, except for /health, /ready, /join-info, /openapi.yaml and /ui.
     A node whose program declares no tables responds to /tables and the paths below it, /verify and /backup
     with status 404 and the code no_tables. The message names a node to ask instead.

@@ -29,8 +29,8 @@ func saveText(t *testing.T, text string) (path string) {
 	return path
 }
 
-// startSecretNode starts a cluster of one node, and returns the address of its API.
-func startSecretNode(t *testing.T, security clusterkit.Security) string {
+// startNodeWith starts a cluster of one node, and returns the address of its API.
+func startNodeWith(t *testing.T, security clusterkit.Security) string {
 	t.Helper()
 	node, err := clusterkit.NewClusterKit(clusterkit.Options{
 		NodeID: "node-1", HTTPAddr: "127.0.0.1:0", DataDir: t.TempDir(), Security: security,
@@ -65,7 +65,7 @@ func TestSecret_GivesEachUserItsRights(t *testing.T) {
 		prefix := filepath.Join(dir, role)
 		return []string{"--ca", ca, "--cert", prefix + ".pem", "--key", prefix + "-key.pem"}
 	}
-	addr := startSecretNode(t, clusterkit.Security{Secret: secret, Roles: []clusterkit.ClientRole{
+	addr := startNodeWith(t, clusterkit.Security{Secret: secret, Roles: []clusterkit.ClientRole{
 		{Name: "reader", Tokens: []string{readerToken}}, {Name: "on-call", Operate: true},
 	}})
 	for name, test := range map[string]struct {

@@ -38,6 +38,7 @@ func TestNew_SecretExcludesOtherCredentials(t *testing.T) {
 	}{
 		"HTTPS":        {Options{TLS: &TLS{HTTP: HTTPSMutual}}, ""},
 		"a token":      {Options{AuthToken: "0123456789abcdef"}, ""},
+		"as a token":   {Options{AuthToken: secret}, "reveals"},
 		"AuthReads":    {Options{AuthReads: true}, ""},
 		"a CA":         {Options{TLS: &TLS{CA: "ca.pem"}}, "remove either"},
 		"all files":    {Options{TLS: &TLS{CA: "ca", Cert: "cert", Key: "key"}}, "remove either"},

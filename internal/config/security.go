@@ -26,7 +26,7 @@ const (
 // validateAuth validates the options that control access to the HTTP API.
 func (c *Config) validateAuth(reject rejectFunc) {
 	if c.AuthToken != "" {
-		validateToken("Security.AuthToken", c.AuthToken, reject)
+		c.validateToken("Security.AuthToken", c.AuthToken, reject)
 	}
 	c.validateRoles(reject)
 	if c.AuthReads && len(c.OperatorTokens()) == 0 && c.Authorize == nil && len(c.Roles) == 0 {
@@ -62,13 +62,15 @@ func (c *Config) OperatorTokens() []string {
 }
 
 // validateToken validates the token in a field. The errors do not contain the token, because they may be logged.
-func validateToken(field, token string, reject rejectFunc) {
+func (c *Config) validateToken(field, token string, reject rejectFunc) {
 	switch n := len(token); {
 	case n < minTokenLength || n > maxTokenLength:
 		reject("%s has %d characters: use %d to %d, for example from: head -c 32 /dev/urandom | base64",
 			field, n, minTokenLength, maxTokenLength)
 	case strings.Trim(token, tokenCharacters) != "":
 		reject("%s has a character that is invalid in a bearer token: use A-Z a-z 0-9 - . _ ~ + / =", field)
+	case strings.Contains(c.Secret, token):
+		reject("%s reveals Security.Secret to its holders: generate a separate token", field)
 	}
 }
 
@@ -95,7 +97,7 @@ func (c *Config) validateRoles(reject rejectFunc) {
 		names[role.Name] = true
 		for j, token := range role.Tokens {
 			field := fmt.Sprintf("Security.Roles[%d].Tokens[%d]", i, j)
-			validateToken(field, token, reject)
+			c.validateToken(field, token, reject)
 			if other, taken := fieldOfToken[token]; taken && token != "" {
 				reject("%s equals %s: give each role its own tokens", field, other)
 			}

@@ -14,7 +14,7 @@ import (
 // budget. A commit that changes either must say why the code cannot live in an optional package, such as replica.
 const (
 	// coreLineBudget limits the lines of our source files in the core, with comments and blank lines.
-	coreLineBudget = 67_450
+	coreLineBudget = 67_490
 	// coreListPath names the file that lists the other modules and our packages in the core, one on each line.
 	coreListPath = "internal/repotest/testdata/core.txt"
 )

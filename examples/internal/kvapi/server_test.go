@@ -9,10 +9,11 @@ import (
 	"testing"
 
 	"github.com/skshohagmiah/clusterkit"
+	"github.com/skshohagmiah/clusterkit/internal/auth/authority"
 )
 
 func TestNewServer_ChoosesAddresses(t *testing.T) {
-	const secret = " CLUSTER_SECRET=1kQxq0Yv7m3ZbT9uWc5rHd2LsP8eNf4GjA6oXiVyKtE="
+	secret := " CLUSTER_SECRET=" + authority.NewSecret()
 	// Each case wants the listen address, the service and Withdraw, or the start of an error.
 	for env, want := range map[string]string{
 		"":                                     "127.0.0.1:10080 127.0.0.1:10080 4s",

@@ -68,8 +68,7 @@ func testClientsSendNothingToImpostor(t *testing.T, c *credentials) {
 	if c.secret != "" {
 		secretFile := "--secret-file=" + c.path("secret")
 		cliFlags = append(cliFlags, []string{secretFile}, []string{secretFile, token})
-		goOptions = append(goOptions, []client.Option{client.WithSecret(c.secret)},
-			[]client.Option{client.WithSecret(c.secret), client.WithAuthToken(c.token)})
+		goOptions = append(goOptions, []client.Option{client.WithSecret(c.secret)})
 	}
 	asClient := &tls.Config{Certificates: []tls.Certificate{c.clientCertificate("impostor", "")}}
 	for _, listen := range []listenerWrapper{

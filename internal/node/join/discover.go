@@ -17,6 +17,9 @@ import (
 	"github.com/skshohagmiah/clusterkit/internal/node/membership"
 )
 
+// distrustMemory outlasts a pause or a restart of a node with other credentials.
+const distrustMemory = time.Minute
+
 // discovery is the state of a node that finds its InitialMembers through JoinAddr.
 type discovery struct {
 	formation membership.Formation
@@ -26,6 +29,8 @@ type discovery struct {
 	// lastResponse holds the addresses at which peers have responded recently. The node keeps querying them,
 	// so that partial DNS answers add up, and a changed answer cannot hide a known peer.
 	lastResponse map[string]time.Time
+	// lastDistrust holds the addresses at which nodes with other credentials have responded within distrustMemory.
+	lastDistrust map[string]time.Time
 	// referrals holds the valid Ballot.Referral of each of those peers in the latest round. A referral does not enter
 	// lastResponse, and the node ignores the referral in its response. One peer thus adds at most one request.
 	referrals []string
@@ -40,6 +45,7 @@ func newDiscovery(c *config.Config) *discovery {
 		expected:     c.BootstrapExpect,
 		started:      time.Now(),
 		lastResponse: make(map[string]time.Time),
+		lastDistrust: make(map[string]time.Time),
 	}
 	d.ballot.Store(new(d.formation.Ballot()))
 	return d
@@ -66,8 +72,9 @@ func (d *discovery) decide(s survey) ([]config.Member, error) {
 	d.ballot.Store(&ballot)
 	// A node with other credentials cannot say whether it has a cluster. One may be a stale DNS record, but
 	// enough for a quorum are what the new nodes see in a rollout with a wrong secret.
-	if err == nil && s.distrusted > d.expected/2 {
-		err = fmt.Errorf("%d nodes with other credentials may already have a cluster", s.distrusted)
+	maps.DeleteFunc(d.lastDistrust, func(_ string, at time.Time) bool { return time.Since(at) > distrustMemory })
+	if err == nil && len(d.lastDistrust) > d.expected/2 {
+		err = fmt.Errorf("%d nodes with other credentials may already have a cluster", len(d.lastDistrust))
 	}
 	if err != nil {
 		return nil, errors.Join(err, errors.Join(s.uncounted...))
@@ -117,7 +124,6 @@ type survey struct {
 	memberAddrs []string // the addresses of nodes that belong to a cluster
 	freshNodes  []membership.FreshNode
 	uncounted   []error // why each of the other addresses does not count
-	distrusted  int     // how many of those have other credentials
 }
 
 // surveyPeers queries all addresses of JoinAddr, of known peers and of their referrals, and classifies the responses.
@@ -134,10 +140,11 @@ func (j *Joiner) surveyPeers(ctx context.Context) survey {
 		if err := j.checkPeer(r); err != nil {
 			s.uncounted = append(s.uncounted, fmt.Errorf("%s does not count: %w", r.from, err))
 			if errors.Is(err, errDistrust) {
-				s.distrusted++
+				d.lastDistrust[r.from] = time.Now()
 			}
 			continue
 		}
+		delete(d.lastDistrust, r.from)
 		if slices.Contains(listed, r.from) {
 			d.lastResponse[r.from] = time.Now()
 			if ballot := r.info.Ballot; ballot != nil && j.isValidReferral(ballot.Referral) {

@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"cmp"
 	"context"
+	"crypto/tls"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -68,8 +69,8 @@ func (j *Joiner) RequestSeeds(
 // because a node of another cluster may have taken over that address.
 func (j *Joiner) distrustError(addr string, cause error) error {
 	if len(j.config.Secrets) > 0 {
-		return fmt.Errorf("%w: the node at %s has a different secret: give all nodes the same Security.Secret, and "+
-			"add a new one to all of them before it comes first on any (%w)", errDistrust, addr, cause)
+		return fmt.Errorf("%w: the node at %s has a different secret, or none: give all nodes the same "+
+			"Security.Secret, and add a new one to all before it comes first on any (%w)", errDistrust, addr, cause)
 	}
 	return fmt.Errorf("%w: give this node the same Security.Secret as the one at %s, or a valid certificate from the "+
 		"same CA (%w)", errDistrust, addr, cause)
@@ -230,6 +231,9 @@ func (j *Joiner) fetchJoinInfo(ctx context.Context, addr string) (info ckhttp.Jo
 		return info, err
 	}
 	resp, err := transport.RoundTrip(req)
+	if _, hasNoTLS := errors.AsType[tls.RecordHeaderError](err); hasNoTLS {
+		return info, j.distrustError(addr, errors.New("it responds without TLS; is this the HTTPAddr of a member?"))
+	}
 	if certs.IsDistrust(err) {
 		return info, j.distrustError(addr, err)
 	}

@@ -45,8 +45,12 @@ func (p *Ports) openCertStore() (*certs.Store, error) {
 	return store, nil
 }
 
-// LoadOperatorToken loads or creates the operator token in DataDir.
+// LoadOperatorToken loads or creates the operator token in DataDir. A node with a secret has none, because a stolen
+// copy would outlast the secret's rotation, and a sidecar makes every client look local.
 func (p *Ports) LoadOperatorToken() error {
+	if len(p.config.Secrets) > 0 {
+		return nil
+	}
 	localAuth, err := localauth.Open(p.config.DataDir)
 	if err != nil {
 		return fmt.Errorf("clusterkit: open the operator token: %w", err)
@@ -75,7 +79,9 @@ func (p *Ports) ListenCluster(clusterID string, logger *slog.Logger) (*peer.Port
 // SecureHTTP adds local authentication and TLS to the listener of the HTTP API. It accepts clients with and without
 // TLS, because joining nodes always use it, and probes may not. The handler must enforce a Requirement.
 func (p *Ports) SecureHTTP(l net.Listener) net.Listener {
-	l = p.localAuth.Load().Listener(l)
+	if localAuth := p.localAuth.Load(); localAuth != nil {
+		l = localAuth.Listener(l)
+	}
 	store := p.certs.Load()
 	if store == nil {
 		return l
@@ -108,11 +114,9 @@ func (p *Ports) HTTPAccess() ckhttp.Access {
 	settings := ckhttp.Access{
 		ProtectReads: p.config.AuthReads,
 		AllowAnyone:  p.config.Insecure,
+		OwnerToken:   p.operatorToken,
 		Policy:       p.policy,
 		Certificate:  p.identifyCertificate,
-	}
-	if len(p.config.Secrets) == 0 { // A stolen token from DataDir would outlast the rotation of a secret.
-		settings.OwnerToken = p.operatorToken
 	}
 	if p.config.Authorize != nil {
 		settings.Authorize = p.authorize
@@ -139,7 +143,7 @@ func (p *Ports) identifyCertificate(r *http.Request) (access.Identity, bool) {
 	return certs.Identify(r, p.config.TLS.Domain)
 }
 
-// operatorToken returns the token that is stored in DataDir, or "" before Start.
+// operatorToken returns the token that is stored in DataDir, or "" if the node has not loaded one.
 func (p *Ports) operatorToken() string {
 	if localAuth := p.localAuth.Load(); localAuth != nil {
 		return localAuth.Token()

@@ -174,45 +174,74 @@ func TestProbes_TellARefusedClientOnlyTheStatus(t *testing.T) {
 	}
 }
 
-// A rollout starts three nodes with another secret under the same JoinAddr. If they became ready, it would delete the
-// old ones. Once those are gone, the new nodes may form a cluster.
+// A rollout starts three nodes with a secret that the old ones lack, under the same JoinAddr. If they became ready, it
+// would delete the old ones. Once those are gone, the new nodes may form a cluster.
 func TestSecret_NodesWithAnotherFormNoSecondCluster(t *testing.T) {
-	runWithFixedAddresses(t, func(t *testing.T, c *cluster) {
-		var all []string
-		for i := range 6 {
-			all = append(all, httpAddr(i))
-		}
-		secrets := []string{authority.NewSecret(), authority.NewSecret()}
-		for i := range all {
-			c.set(i, withSecret(secrets[i/3]), withJoinAddr(strings.Join(all, ",")),
-				func(o *clusterkit.Options) { o.BootstrapExpect = 3 })
-		}
-		awaitReady(t, c.startAll(0, 1, 2)[0])
-		newcomers := c.startAll(3, 4, 5)
-		time.Sleep(time.Minute)
+	for name, oldCredentials := range map[string]change{
+		"another secret": withSecret(authority.NewSecret()), "insecure": func(*clusterkit.Options) {},
+	} {
+		t.Run(name, func(t *testing.T) {
+			runWithFixedAddresses(t, func(t *testing.T, c *cluster) { testNoSecondCluster(t, c, oldCredentials) })
+		})
+	}
+}
+
+func testNoSecondCluster(t *testing.T, c *cluster, oldCredentials change) {
+	var all []string
+	for i := range 6 {
+		all = append(all, httpAddr(i))
+	}
+	credentials := []change{oldCredentials, withSecret(authority.NewSecret())}
+	for i := range all {
+		c.set(i, credentials[i/3], withJoinAddr(strings.Join(all, ",")),
+			func(o *clusterkit.Options) { o.BootstrapExpect = 3 })
+	}
+	awaitReady(t, c.startAll(0, 1, 2)[0])
+	newcomers := c.startAll(3, 4, 5)
+	checkWaiting := func(want string) {
 		for _, n := range newcomers {
-			if checks := failedChecks(n); !strings.Contains(checks, "has a different secret") {
-				t.Errorf("%s: got the failed checks %q, want them to name the secret", n.ID(), checks)
+			if checks := failedChecks(n); !strings.Contains(checks, want) {
+				t.Errorf("%s: got the failed checks %q, want %q", n.ID(), checks, want)
 			}
 		}
-		for i := range 3 {
-			c.Kill(i)
-		}
-		for _, n := range newcomers {
-			awaitReady(t, n)
-		}
-	})
+	}
+	time.Sleep(2 * time.Minute)
+	checkWaiting("has a different secret")
+	for i := range 3 {
+		c.Kill(i)
+	}
+	time.Sleep(50 * time.Second)
+	checkWaiting("not a member yet")
+	for _, n := range newcomers {
+		awaitReady(t, n)
+	}
 }
 
 // A copy of a volume, or the thief of a node, must not keep an operator's rights after a rotation.
 func TestSecret_TokenInDataDirOpensNothing(t *testing.T) {
 	runWithFixedAddresses(t, func(t *testing.T, c *cluster) {
-		text := authority.NewSecret()
-		c.set(0, withSecret(text))
 		c.form(1)
 		stored, err := os.ReadFile(filepath.Join(c.DataDir(0), localauth.TokenFile))
 		if err != nil {
 			t.Fatal(err)
+		}
+		canAuthenticateLocally := func() bool {
+			conn, err := c.Network(0).DialContext(t.Context(), httpAddr(0))
+			if err != nil {
+				t.Fatal(err)
+			}
+			defer func() { _ = conn.Close() }()
+			return localauth.Authenticate(t.Context(), conn) == nil
+		}
+		if !canAuthenticateLocally() {
+			t.Fatal("control: the local handshake fails without a secret")
+		}
+
+		text := authority.NewSecret()
+		_ = c.Stop(0)
+		c.start(0, withSecret(text))
+		if canAuthenticateLocally() {
+			t.Error("the local handshake succeeds with a secret")
 		}
 		secrets, _ := secret.Parse(text)
 		config, err := clientauth.DeriveTLS(secrets, true)
