@@ -140,7 +140,7 @@ groups:
         annotations:
           summary: "{{ $labels.instance }}: {{ $labels.file }} expires in {{ $value | humanizeDuration }}"
           description: "Replace the certificate file. The node reloads it automatically."
-          runbook_url: https://github.com/skshohagmiah/clusterkit/blob/main/docs/security.md#certificates
+          runbook_url: https://github.com/skshohagmiah/clusterkit/blob/main/docs/security.md#your-own-authority
 
       - alert: ClusterKitStorageFillsUp
         expr: |
