@@ -105,7 +105,7 @@ func TestIsConfidential_AcceptsRemoteHTTPS(t *testing.T) {
 }
 
 // A node dies during a long poll, and another server has its address by the time that the client notices.
-func TestDoWithToken_DoesNotRepeatTheTokenOnANewConnection(t *testing.T) {
+func TestDoWithToken_DoesNotRepeatTheTokenOnAnotherConnection(t *testing.T) {
 	t.Parallel()
 	var tokensSent atomic.Int32
 	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
