@@ -7,7 +7,6 @@ import (
 	"crypto/rand"
 	"crypto/tls"
 	"crypto/x509"
-	"encoding/base64"
 	"errors"
 	"log/slog"
 	"net"
@@ -17,6 +16,7 @@ import (
 	"testing"
 
 	"github.com/skshohagmiah/clusterkit/gossip"
+	"github.com/skshohagmiah/clusterkit/internal/auth/secret"
 	"github.com/skshohagmiah/clusterkit/internal/lab/cluster"
 	"github.com/skshohagmiah/clusterkit/internal/topology"
 	"github.com/skshohagmiah/clusterkit/internal/transport/peer"
@@ -52,8 +52,8 @@ func testGossipKeyDoesNotChangeMembers(t *testing.T, c *credentials) {
 			t.Errorf("%s has registered the invented node", n.ID)
 		}
 	}
-	if c.secret != "" { // That gossip key has the form of a secret.
-		key := base64.StdEncoding.EncodeToString(c.gossipKey)
+	if c.secret != "" { // That gossip key has enough bytes for a secret.
+		key := secret.Encode([secret.RandomBytes]byte(c.gossipKey))
 		s.checkAccess("the gossip key as a secret", fromSecret(t, key), false)
 	}
 	s.checkServing()
@@ -80,12 +80,14 @@ func testCompromisedNodeActsAsAnotherOnlyWithSecret(t *testing.T, c *credentials
 	if err := reportAs(s.nodes[1]); err != nil {
 		t.Errorf("crash report as node-2: %v", err)
 	}
-	want := topology.ErrInvalid
-	if c.secret != "" {
-		want = nil
+	if err := reportAs(s.nodes[2]); !errors.Is(err, topology.ErrInvalid) {
+		t.Errorf("crash report as node-3 = %v, want ErrInvalid", err)
 	}
-	if err := reportAs(s.nodes[2]); !errors.Is(err, want) {
-		t.Errorf("crash report as node-3 = %v, want %v", err, want)
+	if c.secret != "" {
+		thief = s.peerClient(presenting(c.nodeCertificate("node-3"))) // The secret issues any certificate.
+		if err := reportAs(s.nodes[2]); err != nil {
+			t.Errorf("crash report as node-3, with a new certificate: %v", err)
+		}
 	}
 	s.checkServing()
 }
