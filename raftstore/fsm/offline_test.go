@@ -24,10 +24,11 @@ func TestOfflinePartitions_ReportAwaitedNodes(t *testing.T) {
 	if len(offline) != 2 {
 		t.Fatalf("got %v, want 2 groups", offline)
 	}
-	const hint = "if the program keeps no data, set Options.Storage to StorageNone"
+	const advice = "start it with its data, or scale up again; " +
+		"if the program keeps no data, set Options.Storage to StorageNone"
 	for i, want := range []string{
-		"partition-1 waits for a: start it with its data; " + hint + "; to accept data loss, promote b",
-		"partition-2 waits for c: start it with its data; " + hint + "; to accept data loss, remove it",
+		"partition-1 waits for a: " + advice + "; to accept data loss, promote b",
+		"partition-2 waits for c: " + advice + "; to accept data loss, remove it",
 	} {
 		if got := offline[i].String(); !strings.HasPrefix(got, want) {
 			t.Errorf("got %s, want prefix %s", got, want)

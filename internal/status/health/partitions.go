@@ -61,7 +61,7 @@ func describeOffline(t *topology.Topology, g topology.OfflineGroup) public.Probl
 		if g.Since != 0 {
 			p.Message += ", down since " + formatTimeOfDay(g.Since)
 		}
-		p.Advice = "start it with its data; "
+		p.Advice = "start it with its data, or scale up again; "
 		if g.NoStoreDeclared {
 			p.Advice += "if the program keeps no data, set Options.Storage to StorageNone; "
 		}

@@ -211,7 +211,7 @@ func (w QuorumWait) String() string {
 	if w.Needed < len(w.Peers) {
 		peers = fmt.Sprintf("%d of %s", w.Needed, peers)
 	}
-	return "no quorum, waiting for " + peers + ": start the missing nodes, or check the network"
+	return "no quorum, waiting for " + peers + ": start the missing nodes or scale up again, or check the network"
 }
 
 // QuorumWait returns the voters that this node waits for. It waits for none while it knows

@@ -361,8 +361,8 @@ func newUUID() string {
 	return fmt.Sprintf("%x-%x-%x-%x-%x", b[:4], b[4:6], b[6:8], b[8:10], b[10:])
 }
 
-// leaveMarkerFile marks the DataDir of a node that has permanently left its cluster.
-const leaveMarkerFile = "left"
+// LeaveMarkerFile marks the DataDir of a node that has permanently left its cluster.
+const LeaveMarkerFile = "left"
 
 // MarkLeft durably records that this node has left its cluster, and why. If the node is started again, it
 // reports the reason to the operator instead of rejoining.
@@ -370,7 +370,7 @@ func (i *Identity) MarkLeft(reason string) error {
 	if err := i.update(func(record *identityRecord) { record.Left = i.RunID() }); err != nil {
 		return err
 	}
-	path := i.path(leaveMarkerFile)
+	path := i.path(LeaveMarkerFile)
 	text := fmt.Sprintf("%s. To join again, remove the file %s, or wipe the whole DataDir to join as a new node\n",
 		reason, path)
 	if err := fsutil.WriteDurably(path, []byte(text)); err != nil {
@@ -382,7 +382,7 @@ func (i *Identity) MarkLeft(reason string) error {
 // LeaveReason returns the reason why this node left its cluster, with instructions for rejoining. It returns "" if
 // the DataDir has no leave marker.
 func (i *Identity) LeaveReason() string {
-	path := i.path(leaveMarkerFile)
+	path := i.path(LeaveMarkerFile)
 	b, err := os.ReadFile(path) //#nosec G304 -- the operator chooses DataDir
 	if os.IsNotExist(err) {
 		return ""
