@@ -34,7 +34,8 @@ var layers = []layer{
 	{name: "programs and optional features", avoids: "internal/node", rows: []string{
 		"cmd/clusterkit  adapters/...",
 		"replica/lock  replica/statemachine",
-		"replica  cache  store", // A program with only caches does not link pebble.
+		"replica  cache  store  statefulset", // A program with only caches does not link pebble.
+		"internal/pod",
 	}},
 	{name: "node", rows: []string{
 		".",
@@ -123,7 +124,7 @@ var layers = []layer{
 
 const (
 	components = "gossip  raftstore  rebalance  hooks  http  raftstore/lease  internal/transport/peer"
-	publicAPI  = ".  cache  client  clustertest  http/api  ring  store  topology  " +
+	publicAPI  = ".  cache  client  clustertest  http/api  ring  statefulset  store  topology  " +
 		"replica  replica/lock  replica/statemachine/...  replica/tableapi"
 
 	// impure has the imports that bring I/O, randomness, logging or concurrency.

@@ -1,0 +1,112 @@
+package pod
+
+// This file has the decisions. They are deterministic, and use neither the network nor a clock.
+
+import (
+	"cmp"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/skshohagmiah/clusterkit/internal/topology"
+)
+
+// stopReserve is the end of a grace period that a leaving pod keeps for a normal stop: 30 s for Run with the default
+// ShutdownTimeout, and the rest to read the API and cancel the leave.
+const stopReserve = 40 * time.Second
+
+// fate is what a pod does after SIGTERM.
+type fate uint8
+
+const (
+	// fateUnknown means that the API has not responded yet. The node keeps serving.
+	fateUnknown fate = iota
+	// fateRestart means that the node stops with its data, once the cluster can spare it.
+	fateRestart
+	// fateLeave means that the node copies its replicas to other nodes, and leaves the cluster.
+	fateLeave
+	// fateStopAll means that the node stops with its data, and so do all other pods.
+	fateStopAll
+	// fateOutOfTime means that the node stops with its data now, although no pod will replace it.
+	fateOutOfTime
+)
+
+// ordinals are the numbers of the pods that a StatefulSet wants.
+type ordinals struct{ first, count int }
+
+func (o ordinals) contains(ordinal int) bool { return o.first <= ordinal && ordinal-o.first < o.count }
+
+// isSurplus reports whether the StatefulSet wants other pods, but not this one.
+func (o ordinals) isSurplus(ordinal int) bool { return o.count > 0 && !o.contains(ordinal) }
+
+// deletion is the grace period of a pod. The zero value belongs to a pod that Kubernetes is not deleting.
+type deletion struct {
+	hasBegun               bool
+	gracePeriod, remaining time.Duration
+}
+
+// timeToLeave returns how much longer a leave may last. It gets at least half of the grace period, because the default
+// of 30 s suffices for a small node.
+func (d deletion) timeToLeave() time.Duration { return d.remaining - min(stopReserve, d.gracePeriod/2) }
+
+// decideFate returns the fate of a pod. It uses d only if the pod is surplus.
+func decideFate(ordinal int, wanted ordinals, d deletion) fate {
+	switch {
+	case wanted.count == 0:
+		return fateStopAll
+	case wanted.contains(ordinal):
+		return fateRestart
+	case !d.hasBegun: // A probe has failed, so the kubelet starts the container again.
+		return fateRestart
+	case d.timeToLeave() <= 0:
+		return fateOutOfTime
+	}
+	return fateLeave
+}
+
+// podName is the name of a StatefulSet's pod, such as app-2. It is also the ID of the pod's node.
+type podName struct {
+	set     string
+	ordinal int
+}
+
+// parsePodName reports false for a name that no StatefulSet would give to a pod.
+func parsePodName(name string) (podName, bool) {
+	dash := strings.LastIndexByte(name, '-')
+	ordinal, err := strconv.Atoi(name[dash+1:])
+	if dash <= 0 || err != nil || strconv.Itoa(ordinal) != name[dash+1:] {
+		return podName{}, false
+	}
+	return podName{set: name[:dash], ordinal: ordinal}, true
+}
+
+// isUnwanted reports whether a node is a pod of the same StatefulSet, and the StatefulSet no longer wants it.
+func (p podName) isUnwanted(n *topology.Node, wanted ordinals) bool {
+	other, ok := parsePodName(n.ID)
+	return ok && other.set == p.set && !wanted.contains(other.ordinal)
+}
+
+// awaitsOthers reports whether another pod is unwanted, but seems not to have its signal yet.
+//
+// Suppose that nine pods become three, and that app-8 gets its signal first. If it began to leave, it would copy to
+// app-7, which would have to pass that data on. So each pod first cordons its node, and waits for the others to do so.
+// It marks only its own node, because no other pod could undo that if the StatefulSet grew again.
+func (p podName) awaitsOthers(t *topology.Topology, wanted ordinals) bool {
+	return slices.ContainsFunc(t.Nodes, func(n *topology.Node) bool {
+		other, _ := parsePodName(n.ID)
+		return other != p && p.isUnwanted(n, wanted) && n.Stays() && n.Intent == topology.IntentNone
+	})
+}
+
+// nextIntent returns the intent that a surplus pod needs now. current is the one that its node has. The pod waits for
+// the other surplus pods while isPatient, and always for a node that can take its replicas.
+func (p podName) nextIntent(
+	t *topology.Topology, wanted ordinals, current topology.NodeIntent, isPatient bool,
+) topology.NodeIntent {
+	canTakeOver := func(n *topology.Node) bool { return !p.isUnwanted(n, wanted) && n.CanKeepReplicas() }
+	if !slices.ContainsFunc(t.Nodes, canTakeOver) || (isPatient && p.awaitsOthers(t, wanted)) {
+		return cmp.Or(current, topology.IntentCordon)
+	}
+	return topology.IntentLeave
+}

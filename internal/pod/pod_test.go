@@ -1,0 +1,330 @@
+package pod
+
+import (
+	"errors"
+	"net/http"
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/skshohagmiah/clusterkit"
+	"github.com/skshohagmiah/clusterkit/internal/testutil/kubeapi"
+	"github.com/skshohagmiah/clusterkit/raftstore"
+	"github.com/skshohagmiah/clusterkit/replica"
+	"github.com/skshohagmiah/clusterkit/topology"
+)
+
+func TestScale_FailsNoWriteAndLosesNone(t *testing.T) {
+	testSet(t, 3, func(t *testing.T, s *set) {
+		s.writeDuring(0, func() {
+			s.grow(9)
+			s.WaitHealthy()
+
+			s.slowDownCopies()
+			surplus := s.shrink(3)
+			if took := s.awaitExit(time.Hour, surplus...); took < slowCopy {
+				t.Errorf("the pods have left within %v, so the copies were not slow", took)
+			}
+			for _, i := range surplus {
+				if copies := s.copiesTo[i].Load(); copies > 0 {
+					t.Errorf("the surplus pod %s has received %d copies", name(i), copies)
+				}
+			}
+			s.speedUpCopies()
+
+			s.awaitExit(shortGrace, s.shrink(1)...)
+			s.grow(3)
+			s.WaitHealthy()
+		})
+		s.expectMembers(0, 1, 2)
+	})
+}
+
+// A StatefulSet with OrderedReady deletes the next pod only when the previous one is gone.
+func TestScaleIn_WorksWithOneSignalAtATime(t *testing.T) {
+	testSet(t, 4, func(t *testing.T, s *set) {
+		s.api.Scale(0, 2)
+		for _, i := range []int{3, 2} {
+			s.deletePods(i)
+			s.awaitExit(shortGrace, i)
+		}
+		s.expectMembers(0, 1)
+	})
+}
+
+func TestScaleIn_WaitsForAPodThatRestarts(t *testing.T) {
+	for _, size := range []int{2, 3} {
+		t.Run(name(size), func(t *testing.T) {
+			testSet(t, size, func(t *testing.T, s *set) {
+				s.deletePods(0)
+				s.awaitExit(shortGrace, 0)
+				surplus := s.shrink(1)
+				time.Sleep(90 * time.Second)
+				s.createPods(0)
+				s.awaitExit(5*time.Minute, surplus...)
+				s.expectMembers(0)
+			})
+		})
+	}
+}
+
+func TestScaleIn_PodThatNeverJoinedExits(t *testing.T) {
+	testSet(t, 3, func(t *testing.T, s *set) {
+		s.initialMembers = []int{7, 8, 9} // None of them runs.
+		s.grow(4)
+		s.awaitExit(shortGrace, s.shrink(3)...)
+		s.expectMembers(0, 1, 2)
+	})
+}
+
+func TestRestart_CostsOneReadAndNoFile(t *testing.T) {
+	for _, size := range []int{1, 3} {
+		t.Run(name(size), func(t *testing.T) {
+			testSet(t, size, func(t *testing.T, s *set) {
+				requests := s.api.Requests()
+				s.deletePods(0)
+				s.awaitExit(5*time.Second, 0) // Withdraw takes 4 s.
+				if got := s.api.Requests() - requests; got != 1 {
+					t.Errorf("the pod has made %d requests, want 1", got)
+				}
+				if _, err := os.Stat(filepath.Join(s.DataDir(0), recordFile)); err == nil {
+					t.Error("the pod has recorded a leave")
+				}
+				s.createPods(0)
+				s.expectMembers(span(0, size)...)
+			})
+		})
+	}
+}
+
+func TestRestart_PodsTakeTurns(t *testing.T) {
+	testSet(t, 3, func(t *testing.T, s *set) {
+		s.writeDuring(0, func() {
+			s.deletePods(1, 2)
+			for _, i := range []int{2, 1} {
+				s.awaitExit(shortGrace, i)
+				time.Sleep(3 * time.Second)
+				s.createPods(i)
+			}
+		})
+		s.expectMembers(0, 1, 2)
+	})
+}
+
+// The cluster cannot spare node-1 while node-2 is away, so node-1 still waits when it becomes surplus.
+func TestRestart_TurnsIntoALeave(t *testing.T) {
+	testSet(t, 3, func(t *testing.T, s *set) {
+		s.Kill(0)
+		time.Sleep(2 * time.Second)
+		s.deletePods(2)
+		time.Sleep(5 * time.Second)
+		s.api.Scale(0, 2)
+		s.createPods(0)
+		s.awaitExit(time.Hour, 2)
+		s.expectMembers(0, 1)
+	})
+}
+
+func TestStopAll_KeepsTheDataAndCopiesNothing(t *testing.T) {
+	for name, stop := range map[string]func(*kubeapi.Server){
+		"no replicas":           func(api *kubeapi.Server) { api.Scale(0, 0) },
+		"deleted":               func(api *kubeapi.Server) { api.DeleteSet(false) },
+		"deleted in foreground": func(api *kubeapi.Server) { api.DeleteSet(true) },
+	} {
+		t.Run(name, func(t *testing.T) {
+			testSet(t, 5, func(t *testing.T, s *set) {
+				all := s.Running()
+				s.slowDownCopies()
+				stop(s.api)
+				s.deletePods(all...)
+				s.awaitExit(15*time.Second, all...)
+				for _, i := range all {
+					if copies := s.copiesTo[i].Load(); copies > 0 {
+						t.Errorf("pod %d has received %d copies", i, copies)
+					}
+				}
+				s.speedUpCopies()
+				s.grow(5)
+				s.expectMembers(all...)
+			})
+		})
+	}
+}
+
+func TestScaleIn_WithoutTheAPILosesNothing(t *testing.T) {
+	for name, fault := range map[string]int{
+		"silent": kubeapi.Silent, "refused": http.StatusForbidden, "failing": http.StatusInternalServerError,
+	} {
+		t.Run(name, func(t *testing.T) {
+			testSet(t, 3, func(t *testing.T, s *set) {
+				s.api.Fail(fault)
+				s.awaitExit(shortGrace, s.shrink(1)...)
+				if !s.hasLogged("cannot tell whether this pod will return") {
+					t.Error("the pods have not logged why they did not leave")
+				}
+				s.expectAdviceToScaleUp()
+				s.grow(3)
+				s.expectMembers(0, 1, 2)
+				s.await("a new pod warns", func() bool { return s.hasLogged("a scale-in only stops this pod") })
+			})
+		})
+	}
+}
+
+func TestScaleIn_OutlastsFaultsOfTheAPI(t *testing.T) {
+	testSet(t, 4, func(t *testing.T, s *set) {
+		s.slowDownCopies()
+		s.api.Fail(http.StatusTooManyRequests)
+		s.shrink(3)
+		time.Sleep(5 * time.Second)
+		s.api.Fail(0)
+		time.Sleep(time.Second)
+		s.api.Fail(kubeapi.Silent)
+		s.awaitExit(time.Hour, 3)
+		s.expectMembers(0, 1, 2)
+	})
+}
+
+// beginSlowLeave lets four of five pods begin to leave. Their copies to the first pod take minutes.
+func (s *set) beginSlowLeave() (surplus []int) {
+	s.slowDownCopies()
+	surplus = s.shrink(1)
+	s.await("the pods leave", func() bool { return s.copiesTo[0].Load() > 0 })
+	s.speedUpCopies() // The copies that have begun remain slow.
+	return surplus
+}
+
+// returnAfterLeave creates the pods that do not run, and restarts those containers that complete an earlier leave.
+func (s *set) returnAfterLeave(replicas int) {
+	s.t.Helper()
+	s.grow(replicas)
+	time.Sleep(30 * time.Second)
+	for i := range replicas {
+		if errors.Is(s.Node(i).Err(), clusterkit.ErrLeft) {
+			s.startContainers(i)
+		}
+	}
+	s.expectMembers(span(0, replicas)...)
+}
+
+func TestLeave_EndsEarly(t *testing.T) {
+	for name, interrupt := range map[string]func(s *set, surplus []int){
+		"the pods are wanted again": func(s *set, surplus []int) {
+			s.api.Scale(0, 5)
+			s.awaitExit(shortGrace+2*time.Second, surplus...)
+		},
+		"no pod is wanted": func(s *set, surplus []int) {
+			s.api.Scale(0, 0)
+			s.deletePods(0)
+			s.awaitExit(20*time.Second, append(surplus, 0)...)
+		},
+		"the pods are deleted by force": func(s *set, surplus []int) {
+			for _, i := range surplus {
+				s.api.DeletePod(name(i), 0)
+			}
+			s.awaitExit(shortGrace, surplus...)
+		},
+		"the pods crash": func(s *set, surplus []int) { s.Kill(surplus...) },
+	} {
+		t.Run(name, func(t *testing.T) {
+			testSet(t, 5, func(t *testing.T, s *set) {
+				interrupt(s, s.beginSlowLeave())
+				s.returnAfterLeave(5)
+			})
+		})
+	}
+}
+
+func TestLeave_EndsBeforeTheGracePeriod(t *testing.T) {
+	for name, fault := range map[string]int{"with the API": 0, "without": kubeapi.Silent} {
+		t.Run(name, func(t *testing.T) {
+			testSet(t, 5, func(t *testing.T, s *set) {
+				s.gracePeriod = 90 * time.Second
+				s.copyTime.Store(int64(10 * time.Minute))
+				surplus := s.shrink(1)
+				s.api.Fail(fault)
+				if took := s.awaitExit(s.gracePeriod, surplus...); took < s.gracePeriod-stopReserve {
+					t.Errorf("the pods gave up after %v", took)
+				}
+				s.expectAdviceToScaleUp()
+				s.api.Fail(0)
+				s.speedUpCopies()
+				s.returnAfterLeave(5)
+			})
+		})
+	}
+}
+
+func TestLeave_CancellationKeepsAnOperatorsCordon(t *testing.T) {
+	testSet(t, 4, func(t *testing.T, s *set) {
+		s.must(s.Node(3).Admin().Cordon(t.Context(), name(3)))
+		intent := func() topology.NodeIntent { return s.Node(0).Snapshot().Node(name(3)).Intent }
+		s.slowDownCopies()
+		s.shrink(3)
+		s.await("the pod leaves", func() bool { return intent() == topology.IntentLeave })
+		s.api.Scale(0, 4)
+		s.awaitExit(shortGrace, 3)
+		if got := intent(); got != topology.IntentCordon {
+			t.Errorf("the intent is %q, want the cordon", got)
+		}
+	})
+}
+
+func TestLeftNode_JoinsOnlyInANewPod(t *testing.T) {
+	testSet(t, 4, func(t *testing.T, s *set) {
+		s.must(s.App(0).notes.Set(t.Context(), "deleted", "text"))
+		s.must(s.Node(3).Leave(t.Context())) // as "clusterkit leave" does
+		<-s.App(3).exited
+		s.must(s.App(0).notes.Delete(t.Context(), "deleted"))
+
+		for range 2 {
+			s.startContainers(3)
+			<-s.App(3).exited
+			err := s.App(3).err
+			if !errors.Is(err, clusterkit.ErrLeft) || !strings.Contains(err.Error(), "delete the pod") {
+				t.Fatalf("a restarted container has returned %v, want ErrLeft with advice", err)
+			}
+		}
+
+		s.createPods(3)
+		s.expectMembers(0, 1, 2, 3)
+		s.api.Scale(3, 1) // The node that has returned now serves everything.
+		s.deletePods(0, 1, 2)
+		s.awaitExit(time.Hour, 0, 1, 2)
+		s.expectMembers(3)
+		if _, err := s.App(3).notes.Get(t.Context(), "deleted"); !errors.Is(err, replica.ErrNotFound) {
+			t.Errorf("reading a key that was deleted in the node's absence has returned %v, want ErrNotFound", err)
+		}
+	})
+}
+
+// With wiped volumes, node-0 and node-1 would be a majority of the initial members without a cluster.
+func TestLeftNodes_NeverFormASecondCluster(t *testing.T) {
+	testSet(t, 3, func(t *testing.T, s *set) {
+		s.api.Scale(2, 1)
+		s.deletePods(0, 1)
+		s.awaitExit(time.Hour, 0, 1)
+		s.Partition(2)
+		s.grow(3)
+		time.Sleep(time.Minute)
+		s.Heal()
+		s.expectMembers(0, 1, 2)
+	})
+}
+
+// A node that has bootstrapped a second cluster writes the same marker as one that has left.
+func TestLeftNode_UnexplainedMarkerStays(t *testing.T) {
+	testSet(t, 3, func(t *testing.T, s *set) {
+		s.Kill(2)
+		s.must(os.WriteFile(filepath.Join(s.DataDir(2), raftstore.LeaveMarkerFile), []byte("wipe it"), 0o600))
+		for range 2 {
+			s.createPods(2)
+			<-s.App(2).exited
+			if err := s.App(2).err; err == nil || !strings.Contains(err.Error(), "wipe it") {
+				t.Fatalf("a new pod has returned %v, want the marker's reason", err)
+			}
+		}
+	})
+}
