@@ -8,7 +8,7 @@ import (
 // events are the columns of the matrix.
 var events = slices.Concat(
 	failures, degradations, storeFailures, absences,
-	planned(slices.Concat(deployments, builds, rollouts, operations, shifts)), lateHooks,
+	planned(slices.Concat(deployments, scalings, builds, rollouts, operations, shifts)), lateHooks,
 )
 
 // event is something that happens to a cluster.

@@ -70,6 +70,8 @@ type world struct {
 	apps sync.Map
 	// addresses has a unique name for the *ClusterKit of each process, including those that have ended.
 	addresses sync.Map
+	// beforeStart, if set, gets each node that is about to start.
+	beforeStart func(*clusterkit.ClusterKit)
 	// monitor is nil unless the test is about alerts.
 	monitor *monitor
 	// database is the source of the cache.
@@ -111,6 +113,9 @@ func (w *world) declare(node *clusterkit.ClusterKit) app {
 		holders: w.holders, copies: &w.copies, isKilled: isKilled, build: w.build, padding: w.feature.padding,
 	})
 	w.apps.Store(i, a)
+	if w.beforeStart != nil {
+		w.beforeStart(node)
+	}
 	return a
 }
 
