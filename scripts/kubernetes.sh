@@ -9,7 +9,7 @@ library=$(go list -m) lab=$PWD/bin/kubernetes
 module=$(mktemp -d)
 trap 'rm -rf "$module"' EXIT
 cp -r examples/kubernetes/* go.sum "$module"
-cp bench/scenario/kubernetes/testdata/machine.go "$module/stateful"
+cp bench/scenario/kubernetes/testdata/*.go "$module/stateful"
 go mod init -C "$module" example.com/app 2>/dev/null
 go mod edit -C "$module" -require "$library@v0.0.0" -replace "$library=$PWD"
 
@@ -23,6 +23,7 @@ build stateful stateful-1
 build stateful stateful-2 '/notes := /a declareMachine(ck, nil)'
 build stateful broken-machine '/notes := /a declareMachine(ck, errors.New("a bug"))'
 build stateful changed-type 's/\[string]/[[]rune]/; s/string(note)/[]rune(&)/; s/(w, note)/(w, string(note))/'
+build stateful slow-copies '/notes := /a slowDownLeaves(ck)'
 build stateless stateless-1
 build stateless stateless-2 's/owns this key/serves this key/'
 build stateless renamed-cluster '/options.Storage = /a options.Config.ClusterName = "other"'

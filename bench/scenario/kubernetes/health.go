@@ -14,7 +14,7 @@ import (
 
 // waitHealthy waits until both Kubernetes and ClusterKit report count pods as healthy.
 func (l *lab) waitHealthy(ctx context.Context, k kind, count int) error {
-	return wait(ctx, "a healthy cluster", 3*time.Minute, func() error {
+	return wait(ctx, "a healthy cluster", 6*time.Minute, func() error {
 		names, err := l.readyPods(ctx)
 		if err != nil {
 			return err
@@ -39,15 +39,18 @@ func (l *lab) readyPods(ctx context.Context) (names []string, err error) {
 	return names, err
 }
 
-// checkMembers checks that the named pods are the only members of one cluster, that they know their zone,
-// that it has as many voters as it can, and that every partition is healthy.
+// checkMembers checks that the named pods are the only members of one cluster, that they know their zone
+// and hold their share of the data, and that the cluster has as many voters and replicas as it can.
 func (l *lab) checkMembers(ctx context.Context, k kind, names []string) error {
 	out, err := l.shell(ctx, `clusterkit status -o json --addr "$(pods {.status.podIP} | tail -1):8080"`)
 	if err != nil {
 		return err
 	}
 	var status struct {
-		Nodes           []struct{ ID, Status, Suffrage, Zone string }
+		Nodes []struct {
+			ID, Status, Suffrage, Zone string
+			Replicas                   int
+		}
 		PartitionCount  int                             `json:"partition_count"`
 		PartitionStates map[topology.PartitionState]int `json:"partition_states"`
 	}
@@ -63,6 +66,9 @@ func (l *lab) checkMembers(ctx context.Context, k kind, names []string) error {
 		if node.Status != topology.NodeActive.String() || node.Zone != k.zone {
 			return fmt.Errorf("%s is %s in zone %q", node.ID, node.Status, node.Zone)
 		}
+		if share := status.PartitionCount * min(len(names), 3) / len(names); k.hasData && node.Replicas < share/2 {
+			return fmt.Errorf("%s has only %d of about %d replicas", node.ID, node.Replicas, share)
+		}
 		members = append(members, node.ID)
 		if node.Suffrage == "voter" {
 			voters++
@@ -74,10 +80,18 @@ func (l *lab) checkMembers(ctx context.Context, k kind, names []string) error {
 		return fmt.Errorf("the members are %v", members)
 	case voters < wantVoters(len(names)):
 		return fmt.Errorf("only %d of %d members vote", voters, len(names))
-	case status.PartitionStates[topology.StateHealthy] != status.PartitionCount:
+	case status.PartitionStates[wantState(len(names))] != status.PartitionCount:
 		return fmt.Errorf("the partitions are %v", status.PartitionStates)
 	}
 	return nil
+}
+
+// wantState returns the best state of a partition, whose replication factor is 3.
+func wantState(members int) topology.PartitionState {
+	if members < 3 {
+		return topology.StateDegraded
+	}
+	return topology.StateHealthy
 }
 
 // wantVoters returns how many voters a cluster needs to survive as many failures as its size and the

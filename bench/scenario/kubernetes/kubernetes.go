@@ -12,6 +12,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"slices"
 	"strings"
 
 	"github.com/skshohagmiah/clusterkit/bench/command"
@@ -30,6 +31,7 @@ var Command = command.Command{
 	Summary: "test deploy/kubernetes on a real control plane (needs root and Docker; use make kubernetes)",
 	Setup: func(flags command.Flags) command.Run {
 		keep := flags.Bool("keep", false, "leave Kubernetes running until Ctrl-C")
+		only := flags.String("only", "", "run one test: deployment, statefulset or scaling (default: all)")
 		isPause := flags.Bool("pause", false, "run as the sandbox process of a pod; lab.sh uses this")
 		return func(ctx context.Context, env *command.Env) error {
 			if *isPause {
@@ -40,7 +42,13 @@ var Command = command.Command{
 				env.Report.Note("Kubernetes was not tested: %v", err)
 				return nil
 			}
-			return run(ctx, env, *keep)
+			kinds := slices.DeleteFunc([]kind{deployment, statefulSet, scaling}, func(k kind) bool {
+				return *only != "" && k.name != *only
+			})
+			if len(kinds) == 0 {
+				return fmt.Errorf("there is no test %q: use deployment, statefulset or scaling", *only)
+			}
+			return run(ctx, env, kinds, *keep)
 		}
 	},
 }
@@ -97,7 +105,7 @@ func (l *lab) script(ctx context.Context, parts ...string) error {
 	return nil
 }
 
-func run(ctx context.Context, env *command.Env, keep bool) (err error) {
+func run(ctx context.Context, env *command.Env, kinds []kind, keep bool) (err error) {
 	root, err := cluster.Root()
 	if err != nil {
 		return err
@@ -119,8 +127,10 @@ func run(ctx context.Context, env *command.Env, keep bool) (err error) {
 	if err := l.serveDNS(ctx); err != nil {
 		return err
 	}
-	if err := l.runSteps(ctx, env, deployment); err != nil {
-		return err
+	for _, k := range kinds {
+		if err := l.runSteps(ctx, env, k); err != nil {
+			return err
+		}
 	}
-	return l.runSteps(ctx, env, statefulSet)
+	return nil
 }

@@ -6,6 +6,8 @@ set -euo pipefail
 version=1.34.4
 K=$(realpath -m "${K:?a directory for programs, images and volumes}")
 api=10.96.0.1 dns=10.96.0.10 # of this machine, on a bridge without ports: they never leave it
+# Pods reach the API through the Service "kubernetes". Without kube-proxy, this rule implements it.
+service_rule=(PREROUTING -t nat -i k8s0 -p tcp -d 10.97.0.1 --dport 443 -j DNAT --to-destination "$api:6443")
 mkdir -p "$K"/{bin,cd,cni,run,logs,pki,etcd,deb,volumes}
 cd "$K"
 
@@ -101,7 +103,7 @@ configure() {
 	TOML
 	cat >cni/pods.conflist <<-JSON
 		{"cniVersion": "1.0.0", "name": "pods", "plugins": [{"type": "bridge", "bridge": "k8s0", "isGateway": true, "hairpinMode": true,
-		 "ipam": {"type": "host-local", "dataDir": "$K/run/ipam", "ranges": [[{"subnet": "10.244.0.0/24"}]], "routes": [{"dst": "10.96.0.0/16"}]}}]}
+		 "ipam": {"type": "host-local", "dataDir": "$K/run/ipam", "ranges": [[{"subnet": "10.244.0.0/24"}]], "routes": [{"dst": "10.96.0.0/15"}]}}]}
 	JSON
 }
 
@@ -133,24 +135,27 @@ up() {
 		--initial-advertise-peer-urls $peer --initial-cluster default=$peer --unsafe-no-fsync
 	start apiserver bin/kube-apiserver --etcd-servers $client --bind-address $api --advertise-address $api --cert-dir pki \
 		--service-cluster-ip-range 10.97.0.0/16 --endpoint-reconciler-type none --service-account-issuer https://kubernetes.default.svc \
-		--service-account-signing-key-file pki/sa.key --service-account-key-file pki/sa.pub --token-auth-file pki/tokens.csv --allow-privileged \
+		--service-account-signing-key-file pki/sa.key --service-account-key-file pki/sa.pub --token-auth-file pki/tokens.csv --allow-privileged --authorization-mode RBAC \
 		--kubelet-preferred-address-types InternalIP --feature-gates PodTopologyLabelsAdmission=true # the default from 1.35 on
 	export KUBECONFIG=$K/pki/kubeconfig
 	for _ in {1..240}; do kubectl get --raw /readyz >/dev/null 2>&1 && break; sleep 0.5; done
-	start controllers bin/kube-controller-manager --kubeconfig "$KUBECONFIG" --service-account-private-key-file pki/sa.key --leader-elect=false --bind-address $api --cert-dir pki
+	start controllers bin/kube-controller-manager --kubeconfig "$KUBECONFIG" --service-account-private-key-file pki/sa.key --root-ca-file pki/apiserver.crt \
+		--leader-elect=false --bind-address $api --cert-dir pki
 	start scheduler bin/kube-scheduler --kubeconfig "$KUBECONFIG" --leader-elect=false --bind-address $api --cert-dir pki
 	# kubelet sets these for the whole machine, and Docker drops what it does not know between pods: down puts all back.
 	sysctl vm.overcommit_memory vm.panic_on_oom kernel.panic kernel.panic_on_oops kernel.keys.root_maxkeys kernel.keys.root_maxbytes >sysctls
 	iptables -I FORWARD -i k8s0 -o k8s0 -j ACCEPT
+	iptables -I "${service_rule[@]}"
 	start kubelet bin/kubelet --config kubelet.yaml --kubeconfig "$KUBECONFIG" --root-dir "$K/kubelet" --cert-dir pki --hostname-override node-a --node-ip $api
 }
 
-# prepare creates the Secret as in docs/deployment.md, the volumes, and a Kustomize overlay for each kind.
+# prepare creates the Secret as in docs/deployment.md, the volumes, and a Kustomize overlay for each test.
 prepare() {
 	for _ in {1..120}; do kubectl get node/node-a serviceaccount/default >/dev/null 2>&1 && break; sleep 0.5; done
-	overlay statefulset stateful-1
-	overlay deployment stateless-1
-	for i in {1..10}; do # Kubernetes does not reuse the volume of a deleted claim.
+	overlay statefulset statefulset stateful-1
+	overlay scaling statefulset slow-copies
+	overlay deployment deployment stateless-1
+	for i in {1..20}; do # Kubernetes does not reuse the volume of a deleted claim.
 		mkdir "volumes/$i" # Root owns it, like a new disk.
 		kubectl create -f - <<-YAML
 			apiVersion: v1
@@ -165,11 +170,14 @@ prepare() {
 	kubectl create secret generic app-secret --from-file=secret
 } >logs/prepare.log
 
-overlay() { # overlay KIND TAG
+overlay() { # overlay NAME KIND TAG
 	mkdir -p "$1"
 	cat >"$1/kustomization.yaml" <<-YAML
-		resources: [../../../deploy/kubernetes/$1]
-		images: [{name: registry.example.com/app, newName: test.local/app, newTag: $2}]
+		resources: [../../../deploy/kubernetes/$2]
+		images: [{name: registry.example.com/app, newName: test.local/app, newTag: $3}]
+		patches: # Nine pods must fit onto a machine with two cores.
+		  - target: {kind: StatefulSet}
+		    patch: '[{"op": "replace", "path": "/spec/template/spec/containers/0/resources/requests/cpu", "value": "100m"}]'
 	YAML
 }
 
@@ -187,6 +195,8 @@ down() {
 	for l in k8s0 kube0; do ip link del $l 2>/dev/null || true; done
 	[ ! -e sysctls ] || { sysctl -q -p sysctls && rm sysctls; }
 	iptables -D FORWARD -i k8s0 -o k8s0 -j ACCEPT 2>/dev/null || true
+	iptables -D "${service_rule[@]}" 2>/dev/null || true
+	iptables -D INPUT -i k8s0 -p tcp --dport 6443 -j DROP 2>/dev/null || true # from without_api in operator.sh
 	for g in /sys/fs/cgroup/*/kubepods* /sys/fs/cgroup/*/k8s.io; do [ ! -d "$g" ] || find "$g" -depth -type d -exec rmdir {} + || true; done
 	rm -rf cd/root cd/state etcd kubelet volumes run pki cni
 }

@@ -36,6 +36,24 @@ evict() {
 		<<<'{"apiVersion": "policy/v1", "kind": "Eviction", "metadata": {"name": "'"$1"'"}}'
 }
 
+scale() { kubectl scale statefulset/app --replicas="$1"; }
+
+# await_log POD PATTERN waits for a line in the log of a pod.
+await_log() {
+	for _ in {1..60}; do [[ $(kubectl logs "$1") =~ $2 ]] && return; sleep 0.5; done
+	echo "$1 has not logged '$2'" && exit 1
+}
+
+# without_api COMMAND… runs a command while all packets from the pods to the API are lost.
+without_api() {
+	iptables -I INPUT -i k8s0 -p tcp --dport 6443 -j DROP
+	"$@"
+	iptables -D INPUT -i k8s0 -p tcp --dport 6443 -j DROP
+}
+
+# may VERB RESOURCE prints whether the pods' service account has a permission.
+may() { kubectl auth can-i --as system:serviceaccount:default:app "$@" || true; }
+
 # operate POD ARGUMENT… runs the CLI from outside of Kubernetes.
 operate() (
 	coproc { exec kubectl port-forward "$1" :8080; }

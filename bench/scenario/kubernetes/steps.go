@@ -12,7 +12,7 @@ import (
 	"github.com/skshohagmiah/clusterkit/internal/lab/workload"
 )
 
-// kind is a directory of deploy/kubernetes, with its test.
+// kind is a test of a directory of deploy/kubernetes. Its name is that of its overlay in lab.sh.
 type kind struct {
 	name    string
 	hasData bool
@@ -45,25 +45,62 @@ var statefulSet = kind{
 			expect "the second eviction" "$(evict app-2 2>&1)" "disruption budget"`},
 		{name: "delete two pods", pods: 3, commands: "kubectl delete pod app-0 app-2"},
 		{name: "lose one pod", pods: 3, isOutage: true, commands: "lose app-1"},
-		{name: "scale out", pods: 5, commands: "kubectl scale statefulset/app --replicas=5"},
-		{name: "scale in", pods: 3, commands: `
-			for node in app-4 app-3; do operate app-0 leave $node --wait --timeout=2m; done
-			kubectl scale statefulset/app --replicas=3
-			kubectl delete pvc data-app-3 data-app-4`},
+		{name: "scale out", pods: 5, commands: "scale 5"},
+		{name: "an operator's leave lasts until the pod is deleted", pods: 5, commands: `
+			operate app-0 leave app-4 --wait --timeout=2m
+			await_log app-4 "to let it join again, delete the pod"
+			kubectl delete pod app-4`},
+		{name: "scale in", pods: 3, commands: "scale 3"},
 		{name: "recover a lost quorum", pods: 3, isOutage: true, commands: `
 			kubectl cordon node-a; lose app-0 app-1; stop_all statefulset; kubectl uncordon node-a
-			kubectl set env statefulset/app BOOTSTRAP_EXPECT-
+			kubectl set env statefulset/app INITIAL_MEMBERS=app-2=app-2.app-nodes:8080
 			offline inspect; offline recover; offline recover,--yes
 			kubectl delete pvc data-app-0 data-app-1
 			kubectl patch statefulset app -p '{"spec":{"replicas":1,"ordinals":{"start":2}}}'
 			kubectl rollout status statefulset/app --timeout=2m
 			kubectl patch statefulset app -p '{"spec":{"replicas":3,"ordinals":{"start":0}}}'`},
-		{name: "reuse the names of nodes that left", pods: 6, commands: "kubectl scale statefulset/app --replicas=6"},
+		{name: "reuse the volumes of nodes that left", pods: 6, commands: "scale 6"},
 		{name: "retire the first volumes", pods: 3, commands: `
-			for node in app-{0..2}; do operate app-3 leave $node --wait --timeout=2m; done
-			kubectl patch statefulset app -p '{"spec":{"replicas":3,"ordinals":{"start":3}}}'`},
+			kubectl set env statefulset/app \
+				INITIAL_MEMBERS=app-3=app-3.app-nodes:8080,app-4=app-4.app-nodes:8080,app-5=app-5.app-nodes:8080
+			kubectl patch statefulset app -p '{"spec":{"replicas":3,"ordinals":{"start":3}}}'
+			kubectl rollout status statefulset/app --timeout=4m`},
 		// The pods get new addresses, and the nodes that formed the cluster no longer exist.
 		{name: "lose all pods", pods: 3, isOutage: true, commands: "lose app-{3..5}"},
+	},
+}
+
+// scaling uses only kubectl. Its build makes the copies of a leave slow.
+var scaling = kind{
+	name: "scaling", hasData: true, zone: "zone-a",
+	deploy: `
+		kubectl label node node-a topology.kubernetes.io/zone=zone-a --overwrite; kubectl apply -k scaling
+		expect "the permissions" "$(may get statefulset/app) $(may get statefulset/other) $(may list pods)" "^yes no no$"`,
+	steps: []step{
+		{name: "3 to 9", pods: 9, commands: "scale 9"},
+		{name: "9 to 3", pods: 3, commands: `
+			scale 3
+			kubectl wait pods app-{3..8} --for=delete --timeout=10m
+			((SECONDS > 50)) || { echo "the pods have left within $SECONDS s, so the copies were not slow"; exit 1; }`},
+		{name: "3 to 1", pods: 1, commands: "scale 1"},
+		{name: "1 to 3", pods: 3, commands: "scale 3"},
+		{name: "3 to 0 and back", pods: 3, isOutage: true, commands: "stop_all statefulset; scale 3"},
+		{name: "3 to 9, on the volumes of nodes that left", pods: 9, commands: "scale 9"},
+		{name: "grow while pods leave", pods: 9, isOutage: true, commands: `
+			scale 3
+			for pod in app-{3..8}; do await_log $pod "so the node leaves"; done
+			sleep 10 # Some copies end, and most remain.
+			logs=$(for pod in app-{3..8}; do kubectl logs -f $pod & done; scale 9; wait)
+			expect "the logs" "$logs" "the leave is canceled"`},
+		{name: "9 to 3 without the API, and back", pods: 9, isOutage: true, commands: `
+			shrink() {
+				scale 3
+				await_log app-8 "cannot tell whether this pod will return"
+				kubectl wait pods app-{3..8} --for=delete --timeout=1m
+			}
+			without_api shrink
+			scale 9`},
+		{name: "9 to 1", pods: 1, commands: "scale 1"},
 	},
 }
 
@@ -128,7 +165,7 @@ func (l *lab) runSteps(ctx context.Context, env *command.Env, k kind) error {
 		defer cancel()
 		env.Report.Check(k.name, "no lost writes", written.Verify(reading, client))
 	}
-	_, err := l.shell(ctx, "kubectl delete --cascade=foreground -k "+k.name)
+	_, err := l.shell(ctx, "kubectl delete --cascade=foreground -k "+k.name+"; kubectl delete pvc --all")
 	return err
 }
 

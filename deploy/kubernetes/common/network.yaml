@@ -1,4 +1,4 @@
-# Protects the ports of ClusterKit. It restricts no outgoing traffic, so the program reaches its databases.
+# Protects the ports of ClusterKit. It restricts no outgoing traffic, so pods reach databases and the Kubernetes API.
 apiVersion: networking.k8s.io/v1
 kind: NetworkPolicy
 metadata: {name: app}

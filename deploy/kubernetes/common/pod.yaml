@@ -23,8 +23,6 @@ spec:
                 topologyKey: kubernetes.io/hostname
                 labelSelector: {matchLabels: {app: app}}
                 matchLabelKeys: [pod-template-hash]
-      terminationGracePeriodSeconds: 50 # 30 s for Run, after up to 20 s in which a pod with data waits for its turn
-      automountServiceAccountToken: false
       enableServiceLinks: false
       securityContext:
         runAsNonRoot: true
@@ -43,9 +41,6 @@ spec:
             - {name: RAFT_ADDR, value: "$(POD_IP):9001"} # The other nodes learn a new address by themselves.
             - {name: HTTP_ADDR, value: ":8080"}
             - {name: DATA_DIR, value: /data}
-            - {name: JOIN_ADDR, value: "app-nodes:8080"}
-            # Three new pods that find no cluster form one. Keep this above half of the pods, or remove it afterwards.
-            - {name: BOOTSTRAP_EXPECT, value: "3"}
             - {name: PARTITION_COUNT, value: "64"} # for a new cluster; "clusterkit split" doubles it
             - {name: WITHDRAW, value: 4s} # A pod that stops keeps serving until the load balancers have noticed.
             - {name: CLUSTER_SECRET_FILE, value: /secrets/secret}
@@ -57,8 +52,20 @@ spec:
             - {name: cluster, containerPort: 9001}
             - {name: gossip, containerPort: 10001, protocol: TCP}
             - {name: gossip-udp, containerPort: 10001, protocol: UDP}
+          # A node opens its files before it responds. After a crash, that can take minutes on a slow volume.
+          startupProbe:
+            httpGet: {path: /health, port: api}
+            periodSeconds: 1
+            timeoutSeconds: 3
+            failureThreshold: 1800
+            terminationGracePeriodSeconds: 50 # A container that hangs must not get the StatefulSet's hour.
           # Liveness never depends on other nodes, or a lost quorum would restart the very pods that could restore it.
-          livenessProbe: {httpGet: {path: /health, port: api}, periodSeconds: 5, timeoutSeconds: 3, failureThreshold: 6}
+          livenessProbe:
+            httpGet: {path: /health, port: api}
+            periodSeconds: 5
+            timeoutSeconds: 3
+            failureThreshold: 6
+            terminationGracePeriodSeconds: 50
           # Readiness fails until the node has caught up, while it has no quorum, and while it stops.
           readinessProbe: {httpGet: {path: /ready, port: api}, periodSeconds: 1, timeoutSeconds: 2, failureThreshold: 2}
           resources: # no CPU limit, because a throttled node loses its lease

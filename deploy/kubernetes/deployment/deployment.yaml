@@ -8,4 +8,12 @@ spec:
   strategy: {rollingUpdate: {maxSurge: 1, maxUnavailable: 0}}
   template:
     spec:
+      terminationGracePeriodSeconds: 50
+      automountServiceAccountToken: false
+      containers:
+        - name: app
+          env:
+            - {name: JOIN_ADDR, value: "app-nodes:8080"}
+            # Three new pods that find no cluster form one. Keep this above half of the pods, or remove it afterwards.
+            - {name: BOOTSTRAP_EXPECT, value: "3"}
       volumes: [{name: data, emptyDir: {}}] # the node's identity and Raft log

@@ -2,6 +2,6 @@
 # To rename the application, edit all files. With namePrefix, its pods would still join the cluster of the old name.
 apiVersion: kustomize.config.k8s.io/v1beta1
 kind: Kustomization
-resources: [statefulset.yaml]
+resources: [statefulset.yaml, account.yaml]
 components: [../common]
 images: [{name: app, newName: registry.example.com/app, newTag: "1"}]

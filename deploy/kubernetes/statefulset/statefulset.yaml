@@ -1,12 +1,28 @@
-# For a program with data. Each pod keeps its name and its volume. ../common/pod.yaml adds the pods' settings.
+# For a program with data, which calls statefulset.Run. Each pod keeps its name and its volume.
+# ../common/pod.yaml adds the pods' other settings.
 apiVersion: apps/v1
 kind: StatefulSet
 metadata: {name: app}
 spec:
-  replicas: 3 # Keep this up to date. Before it falls, the surplus nodes must leave; see docs/deployment.md.
+  replicas: 3
   serviceName: app-nodes
   # No pod is ready without a quorum, so the default, which waits for each pod in turn, would never start the second.
   podManagementPolicy: Parallel
+  template:
+    spec:
+      serviceAccountName: app
+      automountServiceAccountToken: true
+      # A surplus pod has this long to copy its replicas to the others. Any other pod exits within 50 s.
+      terminationGracePeriodSeconds: 3600
+      containers:
+        - name: app
+          env:
+            - {name: POD_UID, valueFrom: {fieldRef: {fieldPath: metadata.uid}}}
+            # Only these pods may create the cluster, and all later ones join it. Scaling does not change the list.
+            - name: INITIAL_MEMBERS
+              value: app-0=app-0.app-nodes:8080,app-1=app-1.app-nodes:8080,app-2=app-2.app-nodes:8080
+  # Do not let Kubernetes delete claims: a pod that could not finish its leave keeps data in its volume.
+  persistentVolumeClaimRetentionPolicy: {whenScaled: Retain, whenDeleted: Retain}
   volumeClaimTemplates:
     - metadata: {name: data}
       spec: {accessModes: [ReadWriteOnce], resources: {requests: {storage: 1Gi}}} # Size it for your data.

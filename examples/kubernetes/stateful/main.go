@@ -8,13 +8,11 @@ import (
 	"io"
 	"log"
 	"net/http"
-	"os"
-	"os/signal"
-	"syscall"
 	"time"
 
 	"github.com/skshohagmiah/clusterkit"
 	"github.com/skshohagmiah/clusterkit/replica"
+	"github.com/skshohagmiah/clusterkit/statefulset"
 )
 
 func main() {
@@ -34,26 +32,7 @@ func run() error {
 	}
 	notes := replica.New[string](ck, "notes", replica.Options{})
 	server := &http.Server{Addr: ":9080", Handler: newHandler(notes), ReadHeaderTimeout: 5 * time.Second}
-
-	signaled, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
-	defer stop()
-	ctx, cancel := context.WithCancel(context.Background())
-	context.AfterFunc(signaled, func() {
-		awaitTurn(ck)
-		cancel()
-	})
-	return ck.Run(ctx, server)
-}
-
-// awaitTurn waits for up to 20 s until the cluster can spare this node. If two of three pods are deleted together, one
-// of them thus serves until the other is back. Without this wait they would lose no data, but requests would fail.
-func awaitTurn(ck *clusterkit.ClusterKit) {
-	const longestDowntime = 2 * time.Minute
-	ctx, cancel := context.WithTimeout(context.Background(), 20*time.Second)
-	defer cancel()
-	for ctx.Err() == nil && ck.PrepareRestart(ctx, longestDowntime) != nil {
-		time.Sleep(500 * time.Millisecond)
-	}
+	return statefulset.Run(context.Background(), ck, server)
 }
 
 func newHandler(notes *replica.Table[string]) http.Handler {
