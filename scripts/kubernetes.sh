@@ -23,7 +23,7 @@ build stateful stateful-1
 build stateful stateful-2 '/notes := /a declareMachine(ck, nil)'
 build stateful broken-machine '/notes := /a declareMachine(ck, errors.New("a bug"))'
 build stateful changed-type 's/\[string]/[[]rune]/; s/string(note)/[]rune(&)/; s/(w, note)/(w, string(note))/'
-build stateful slow-copies '/notes := /a slowDownLeaves(ck)'
+build stateful slow-copies '/notes := /a slowDownScaleIn(ck)'
 build stateless stateless-1
 build stateless stateless-2 's/owns this key/serves this key/'
 build stateless renamed-cluster '/options.Storage = /a options.Config.ClusterName = "other"'

@@ -257,6 +257,22 @@ func TestLeave_EndsBeforeTheGracePeriod(t *testing.T) {
 	}
 }
 
+// The cluster has finished the leave by itself, but the node learns that only in its next pod.
+func TestLeave_OfACrashedPodCostsItsSuccessorOneRestart(t *testing.T) {
+	testSet(t, 4, func(t *testing.T, s *set) {
+		s.slowDownCopies()
+		s.shrink(3)
+		s.Kill(3)
+		s.expectMembers(0, 1, 2)
+
+		s.speedUpCopies()
+		s.grow(4)
+		<-s.App(3).exited
+		s.startContainers(3)
+		s.expectMembers(0, 1, 2, 3)
+	})
+}
+
 func TestLeave_CancellationKeepsAnOperatorsCordon(t *testing.T) {
 	testSet(t, 4, func(t *testing.T, s *set) {
 		s.must(s.Node(3).Admin().Cordon(t.Context(), name(3)))

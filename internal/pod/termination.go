@@ -50,9 +50,19 @@ func (p *Pod) terminate(ctx context.Context) {
 	}
 }
 
+// untilTurnEnds limits ctx for a pod that restarts, so that no call keeps it beyond turnTimeout.
+func (t *termination) untilTurnEnds(ctx context.Context) (context.Context, context.CancelFunc) {
+	if t.fate != fateRestart {
+		return context.WithCancel(ctx)
+	}
+	return context.WithDeadline(ctx, t.since.Add(turnTimeout))
+}
+
 // observe updates the fate from the API. Once the fate is known, a failed read does not change it: a leave loses no
 // data, and the StatefulSet has probably not changed.
 func (t *termination) observe(ctx context.Context) {
+	ctx, cancel := t.untilTurnEnds(ctx)
+	defer cancel()
 	next, err := t.readFate(ctx)
 	switch {
 	case ctx.Err() != nil:
@@ -126,7 +136,7 @@ func (t *termination) step(ctx context.Context) (isDone bool) {
 // takeTurn reports whether the cluster can spare the node, or the node has waited long enough. If two of three pods are
 // deleted together, one of them thus serves until the other is back.
 func (t *termination) takeTurn(ctx context.Context) (mayStop bool) {
-	ctx, cancel := context.WithDeadline(ctx, t.since.Add(turnTimeout))
+	ctx, cancel := t.untilTurnEnds(ctx)
 	defer cancel()
 	if t.cancelLeave(ctx) != nil {
 		return ctx.Err() != nil

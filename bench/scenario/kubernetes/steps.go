@@ -70,7 +70,7 @@ var statefulSet = kind{
 	},
 }
 
-// scaling uses only kubectl. Its build makes the copies of a leave slow.
+// scaling uses only kubectl. Its build makes the copies of a scale-in slow.
 var scaling = kind{
 	name: "scaling", hasData: true, zone: "zone-a",
 	deploy: `
@@ -99,6 +99,7 @@ var scaling = kind{
 				kubectl wait pods app-{3..8} --for=delete --timeout=1m
 			}
 			without_api shrink
+			expect "the status" "$(operate app-0 status)" "scale up again"
 			scale 9`},
 		{name: "9 to 1", pods: 1, commands: "scale 1"},
 	},

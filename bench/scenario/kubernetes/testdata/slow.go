@@ -6,14 +6,14 @@ import (
 	"time"
 
 	"github.com/skshohagmiah/clusterkit"
-	"github.com/skshohagmiah/clusterkit/topology"
 )
 
-// slowDownLeaves stands in for much data; see scripts/kubernetes.sh. While a node leaves, each copy takes 4 s longer.
-func slowDownLeaves(ck *clusterkit.ClusterKit) {
-	isLeaving := func(n *clusterkit.Node) bool { return n.Intent == topology.IntentLeave }
+// slowDownScaleIn stands in for much data; see scripts/kubernetes.sh. While the cluster has more than three nodes, each
+// copy to one of the first three pods takes 4 s longer.
+func slowDownScaleIn(ck *clusterkit.ClusterKit) {
+	stays := slices.Contains([]string{"app-0", "app-1", "app-2"}, ck.GetMyNodeID())
 	ck.OnTransition(func(ctx context.Context, t clusterkit.Transition) error {
-		if t.After != clusterkit.RoleLearner || !slices.ContainsFunc(ck.Snapshot().Nodes, isLeaving) {
+		if t.After != clusterkit.RoleLearner || !stays || len(ck.Snapshot().Nodes) <= 3 {
 			return nil
 		}
 		select {
