@@ -65,7 +65,7 @@ func TestNextIntent(t *testing.T) {
 		"another lacks its signal":  {[]node{stays, unsignaled}, none, true, cordon},
 		"an operator's drain waits": {[]node{stays, unsignaled}, drain, true, drain},
 		"a leave never goes back":   {[]node{stays, unsignaled}, leave, true, leave},
-		"the patience has ended":    {[]node{stays, unsignaled}, cordon, false, leave},
+		"the wait for it has ended": {[]node{stays, unsignaled}, cordon, false, leave},
 		"the other is cordoned":     {[]node{stays, {ID: "app-1", State: active, Intent: cordon}}, none, true, leave},
 		"the other is stopping":     {[]node{stays, {ID: "app-1", State: active, RestartTTL: 1}}, none, true, leave},
 		"the other is down":         {[]node{stays, {ID: "app-1", State: down}}, none, true, leave},

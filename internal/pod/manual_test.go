@@ -3,6 +3,7 @@ package pod
 // These tests follow the advice of docs/deployment.md for the cases that need an operator.
 
 import (
+	"os"
 	"slices"
 	"testing"
 	"time"
@@ -38,9 +39,29 @@ func TestManual_RemoveASurplusPodThatWasDown(t *testing.T) {
 	})
 }
 
+// The pod that stays cannot remove the other, because it has no quorum.
+func TestManual_ScaleUpForASurplusPodThatWasDown(t *testing.T) {
+	testSet(t, 2, func(t *testing.T, s *set) {
+		s.Kill(1)
+		s.shrink(1)
+		s.expectAdviceToScaleUp()
+
+		s.grow(2)
+		s.expectMembers(0, 1)
+		s.awaitExit(time.Hour, s.shrink(1)...)
+		s.expectMembers(0)
+	})
+}
+
 func TestManual_BeginWithAListOfOne(t *testing.T) {
 	testSet(t, 1, func(t *testing.T, s *set) {
 		s.grow(3)
+		s.expectMembers(0, 1, 2)
+
+		s.initialMembers = []int{0, 1, 2} // With the list of one, node-0 would now create a second cluster.
+		s.Kill(0)
+		s.must(os.RemoveAll(s.DataDir(0)))
+		s.createPods(0)
 		s.expectMembers(0, 1, 2)
 	})
 }

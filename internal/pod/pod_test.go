@@ -79,6 +79,23 @@ func TestScaleIn_PodThatNeverJoinedExits(t *testing.T) {
 	})
 }
 
+func TestScaleIn_PodWithTheVolumeOfAnEarlierClusterExits(t *testing.T) {
+	testSet(t, 4, func(t *testing.T, s *set) {
+		s.awaitExit(time.Hour, s.shrink(3)...)
+		s.awaitExit(shortGrace, s.shrink(0)...)
+		for i := range 3 {
+			s.must(os.RemoveAll(s.DataDir(i)))
+		}
+		s.written = 0
+		s.grow(4)
+		s.awaitExit(shortGrace, s.shrink(3)...)
+
+		s.must(os.RemoveAll(s.DataDir(3))) // as the manual says
+		s.grow(4)
+		s.expectMembers(0, 1, 2, 3)
+	})
+}
+
 func TestRestart_CostsOneReadAndNoFile(t *testing.T) {
 	for _, size := range []int{1, 3} {
 		t.Run(name(size), func(t *testing.T) {
@@ -288,7 +305,7 @@ func TestLeave_CancellationKeepsAnOperatorsCordon(t *testing.T) {
 	})
 }
 
-func TestLeftNode_JoinsOnlyInANewPod(t *testing.T) {
+func TestLeftNode_JoinsOnlyInAnotherPod(t *testing.T) {
 	testSet(t, 4, func(t *testing.T, s *set) {
 		s.must(s.App(0).notes.Set(t.Context(), "deleted", "text"))
 		s.must(s.Node(3).Leave(t.Context())) // as "clusterkit leave" does

@@ -6,7 +6,6 @@ import (
 	"errors"
 	"time"
 
-	"github.com/skshohagmiah/clusterkit"
 	"github.com/skshohagmiah/clusterkit/internal/topology"
 	"github.com/skshohagmiah/clusterkit/internal/util/wakeup"
 	"github.com/skshohagmiah/clusterkit/raftstore/fsm"
@@ -36,6 +35,8 @@ type termination struct {
 	// lastCall is when a leaving pod is out of time, also if the API no longer responds.
 	lastCall     time.Time
 	lastProgress time.Time
+	// wasMember tells a node that has just been removed, and ends by itself, from one that has never joined.
+	wasMember bool
 }
 
 // terminate returns when the node should stop, or when ctx is done because it has left or failed.
@@ -146,25 +147,21 @@ func (t *termination) takeTurn(ctx context.Context) (mayStop bool) {
 }
 
 // advanceLeave gives the node the intent that it needs now. The node then drains and stops by itself, which ends ctx.
-// The result is true only for a node that has no place in a cluster, and so has nothing to hand over.
+//
+// The result is true only if this process does not get into the cluster, as with a wrong secret or the volume of an
+// earlier cluster. It is then like a pod that is down. One that has merely lost the quorum waits, because it may vote.
 func (t *termination) advanceLeave(ctx context.Context) (mayStop bool) {
-	id, current := t.host.ID(), t.host.Topology()
-	var intent topology.NodeIntent
-	if self := current.Node(id); self != nil {
-		intent = self.Intent
+	current := t.host.Topology()
+	self := current.Node(t.host.ID())
+	if self == nil || self.Incarnation != t.host.Incarnation() {
+		return !t.wasMember && time.Since(t.since) >= turnTimeout
 	}
-	t.recordLeave(intent)
-	next := t.name.nextIntent(current, t.wanted, intent, t.isPatient())
-	if next == intent {
+	t.wasMember = true
+	t.recordLeave(self.Intent)
+	next := t.name.nextIntent(current, t.wanted, self.Intent, t.isPatient())
+	if next == self.Intent {
 		t.logProgress(current)
-		return false
-	}
-
-	err := t.commit(ctx, fsm.SetIntent{Node: id, Intent: next})
-	if errors.Is(err, clusterkit.ErrNotReady) || errors.Is(err, clusterkit.ErrNotFound) {
-		return time.Since(t.since) >= turnTimeout // It may be about to join.
-	}
-	if err != nil && ctx.Err() == nil {
+	} else if err := t.commit(ctx, fsm.SetIntent{Node: self.ID, Intent: next}); err != nil && ctx.Err() == nil {
 		t.logger.Warn("cannot begin to leave yet, retrying", "error", err)
 	}
 	return false
@@ -177,8 +174,9 @@ func (t *termination) logProgress(current *topology.Topology) {
 	}
 	t.lastProgress = time.Now()
 	_, replicas := current.ReplicaCounts(t.host.ID())
-	t.logger.Info("the node is still leaving; if that makes no progress, see clusterkit status", "replicas", replicas,
-		"time_left", time.Until(t.lastCall).Round(time.Second).String())
+	t.logger.Info("the node is still leaving; if that makes no progress, look for a node that is down or cordoned, "+
+		"a pause, a full disk, or a min-in-sync-replicas that the remaining pods cannot meet",
+		"replicas", replicas, "time_left", time.Until(t.lastCall).Round(time.Second).String())
 }
 
 // stopWithOthers reports whether all pods have their signals. A node that stopped before then would copy to the others,

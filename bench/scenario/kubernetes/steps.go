@@ -58,7 +58,11 @@ var statefulSet = kind{
 			kubectl delete pvc data-app-0 data-app-1
 			kubectl patch statefulset app -p '{"spec":{"replicas":1,"ordinals":{"start":2}}}'
 			kubectl rollout status statefulset/app --timeout=2m
-			kubectl patch statefulset app -p '{"spec":{"replicas":3,"ordinals":{"start":0}}}'`},
+			kubectl patch statefulset app -p '{"spec":{"replicas":3,"ordinals":{"start":0}}}'
+			kubectl rollout status statefulset/app --timeout=4m
+			sed -i s/stateful-1/stateful-2/ statefulset/kustomization.yaml # the image that runs
+			kubectl apply -k statefulset
+			kubectl rollout status statefulset/app --timeout=4m`},
 		{name: "reuse the volumes of nodes that left", pods: 6, commands: "scale 6"},
 		{name: "retire the first volumes", pods: 3, commands: `
 			kubectl set env statefulset/app \

@@ -58,7 +58,7 @@ spec:
             periodSeconds: 1
             timeoutSeconds: 3
             failureThreshold: 1800
-            terminationGracePeriodSeconds: 50 # A container that hangs must not get the StatefulSet's hour.
+            terminationGracePeriodSeconds: 50 # A failed probe would otherwise wait for the StatefulSet's hour.
           # Liveness never depends on other nodes, or a lost quorum would restart the very pods that could restore it.
           livenessProbe:
             httpGet: {path: /health, port: api}

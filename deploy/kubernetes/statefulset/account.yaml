@@ -1,4 +1,4 @@
-# After SIGTERM, a pod reads its StatefulSet to learn whether it will return, and itself for the end of its grace period.
+# After SIGTERM, a pod reads its StatefulSet to learn whether it will return, and itself for its grace period.
 apiVersion: v1
 kind: ServiceAccount
 metadata: {name: app}
@@ -8,7 +8,8 @@ kind: Role
 metadata: {name: app}
 rules:
   - {apiGroups: [apps], resources: [statefulsets], resourceNames: [app], verbs: [get]}
-  - {apiGroups: [""], resources: [pods], verbs: [get]} # A role cannot name "the pod that asks".
+  # A role cannot name "the pod that asks". To hide other pods of the namespace, list app-0 and so on in resourceNames.
+  - {apiGroups: [""], resources: [pods], verbs: [get]}
 ---
 apiVersion: rbac.authorization.k8s.io/v1
 kind: RoleBinding

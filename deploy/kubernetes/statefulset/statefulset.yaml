@@ -12,13 +12,13 @@ spec:
     spec:
       serviceAccountName: app
       automountServiceAccountToken: true
-      # A surplus pod has this long to copy its replicas to the others. Any other pod exits within 50 s.
+      # A surplus pod has this long to copy its replicas to the others. statefulset.Run ends any other within 50 s.
       terminationGracePeriodSeconds: 3600
       containers:
         - name: app
           env:
             - {name: POD_UID, valueFrom: {fieldRef: {fieldPath: metadata.uid}}}
-            # Only these pods may create the cluster, and all later ones join it. Scaling does not change the list.
+            # Only these three pods may create the cluster. All later ones join it, and need no entry.
             - name: INITIAL_MEMBERS
               value: app-0=app-0.app-nodes:8080,app-1=app-1.app-nodes:8080,app-2=app-2.app-nodes:8080
   # Do not let Kubernetes delete claims: a pod that could not finish its leave keeps data in its volume.

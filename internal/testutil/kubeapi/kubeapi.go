@@ -99,7 +99,7 @@ func (s *Server) CreatePod(name string) (uid string) {
 	return uid
 }
 
-// DeletePod begins the grace period of a pod. Without one, the pod is gone at once. The caller sends the signal.
+// DeletePod begins the grace period of a pod. Without one, the pod is gone. The caller sends the signal.
 func (s *Server) DeletePod(name string, gracePeriod time.Duration) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
