@@ -40,8 +40,8 @@ type Pod struct {
 	name   podName
 	uid    string
 
-	// staysOut is true if the node had left before this process, and does not join again.
-	staysOut bool
+	// hadLeft is true if the node had left before this process. If it does not join again, staysOut is true too.
+	hadLeft, staysOut bool
 	// leave is nil unless a pod has begun a leave, and has not canceled it.
 	leave *leaveRecord
 }
@@ -73,11 +73,12 @@ func New(node *clusterkit.ClusterKit, api API, uid string) (*Pod, error) {
 // A node that joins again keeps its files. The cluster has forgotten it, so it copies all its replicas, like a new
 // node. But it remembers its cluster, whereas app-0 with a wiped volume could bootstrap a second one.
 func (p *Pod) openVolume() error {
+	p.hadLeft = p.dir.hasLeaveMarker()
 	record, err := p.dir.readRecord()
 	switch {
 	case err != nil:
 		return err
-	case !p.dir.hasLeaveMarker():
+	case !p.hadLeft:
 		p.leave = record
 	case record == nil || record.PodUID == p.uid:
 		p.staysOut, p.leave = true, record

@@ -70,6 +70,19 @@ func TestScaleIn_WaitsForAPodThatRestarts(t *testing.T) {
 	}
 }
 
+// The surplus pod has not registered since its start, but the cluster needs its vote and its data.
+func TestScaleIn_RestartedPodWaitsForAQuorum(t *testing.T) {
+	testSet(t, 2, func(t *testing.T, s *set) {
+		s.Kill(0, 1)
+		s.createPods(1)
+		s.shrink(1)
+		time.Sleep(90 * time.Second)
+		s.createPods(0)
+		s.awaitExit(5*time.Minute, 1)
+		s.expectMembers(0)
+	})
+}
+
 func TestScaleIn_PodThatNeverJoinedExits(t *testing.T) {
 	testSet(t, 3, func(t *testing.T, s *set) {
 		s.initialMembers = []int{7, 8, 9} // None of them runs.

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"time"
 
+	"github.com/skshohagmiah/clusterkit"
 	"github.com/skshohagmiah/clusterkit/internal/topology"
 	"github.com/skshohagmiah/clusterkit/internal/util/wakeup"
 	"github.com/skshohagmiah/clusterkit/raftstore/fsm"
@@ -148,20 +149,31 @@ func (t *termination) takeTurn(ctx context.Context) (mayStop bool) {
 
 // advanceLeave gives the node the intent that it needs now. The node then drains and stops by itself, which ends ctx.
 //
-// The result is true only if this process does not get into the cluster, as with a wrong secret or the volume of an
-// earlier cluster. It is then like a pod that is down. One that has merely lost the quorum waits, because it may vote.
+// The result is true only for a node that has nothing to hand over, and does not get into a cluster: it has found none,
+// the cluster does not list it, or it had left. Any other node waits for a quorum, which may need its vote.
 func (t *termination) advanceLeave(ctx context.Context) (mayStop bool) {
-	current := t.host.Topology()
-	self := current.Node(t.host.ID())
-	if self == nil || self.Incarnation != t.host.Incarnation() {
-		return !t.wasMember && time.Since(t.since) >= turnTimeout
+	id, current := t.host.ID(), t.host.Topology()
+	var intent topology.NodeIntent
+	if self := current.Node(id); self != nil {
+		intent = self.Intent
+		t.wasMember = t.wasMember || self.Incarnation == t.host.Incarnation()
 	}
-	t.wasMember = true
-	t.recordLeave(self.Intent)
-	next := t.name.nextIntent(current, t.wanted, self.Intent, t.isPatient())
-	if next == self.Intent {
+	hasFailedToJoin := !t.wasMember && time.Since(t.since) >= turnTimeout
+	if t.hadLeft && !t.wasMember {
+		return hasFailedToJoin // Its cluster may no longer exist.
+	}
+
+	t.recordLeave(intent)
+	next := t.name.nextIntent(current, t.wanted, intent, t.isPatient())
+	if next == intent {
 		t.logProgress(current)
-	} else if err := t.commit(ctx, fsm.SetIntent{Node: self.ID, Intent: next}); err != nil && ctx.Err() == nil {
+		return false
+	}
+	err := t.commit(ctx, fsm.SetIntent{Node: id, Intent: next})
+	if errors.Is(err, clusterkit.ErrNotReady) || errors.Is(err, clusterkit.ErrNotFound) {
+		return hasFailedToJoin
+	}
+	if err != nil && ctx.Err() == nil {
 		t.logger.Warn("cannot begin to leave yet, retrying", "error", err)
 	}
 	return false

@@ -38,6 +38,12 @@ evict() {
 
 scale() { kubectl scale statefulset/app --replicas="$1"; }
 
+list_members() { # list_members ORDINAL…
+	local members=
+	for i; do members+=",app-$i=app-$i.app-nodes:8080"; done
+	kubectl set env statefulset/app "INITIAL_MEMBERS=${members#,}"
+}
+
 # await_log POD PATTERN waits for a line in the log of a pod.
 await_log() {
 	for _ in {1..60}; do [[ $(kubectl logs "$1") =~ $2 ]] && return; sleep 0.5; done

@@ -53,20 +53,18 @@ var statefulSet = kind{
 		{name: "scale in", pods: 3, commands: "scale 3"},
 		{name: "recover a lost quorum", pods: 3, isOutage: true, commands: `
 			kubectl cordon node-a; lose app-0 app-1; stop_all statefulset; kubectl uncordon node-a
-			kubectl set env statefulset/app INITIAL_MEMBERS=app-2=app-2.app-nodes:8080
+			list_members 2
 			offline inspect; offline recover; offline recover,--yes
 			kubectl delete pvc data-app-0 data-app-1
 			kubectl patch statefulset app -p '{"spec":{"replicas":1,"ordinals":{"start":2}}}'
 			kubectl rollout status statefulset/app --timeout=2m
 			kubectl patch statefulset app -p '{"spec":{"replicas":3,"ordinals":{"start":0}}}'
 			kubectl rollout status statefulset/app --timeout=4m
-			sed -i s/stateful-1/stateful-2/ statefulset/kustomization.yaml # the image that runs
-			kubectl apply -k statefulset
+			list_members 0 1 2
 			kubectl rollout status statefulset/app --timeout=4m`},
 		{name: "reuse the volumes of nodes that left", pods: 6, commands: "scale 6"},
 		{name: "retire the first volumes", pods: 3, commands: `
-			kubectl set env statefulset/app \
-				INITIAL_MEMBERS=app-3=app-3.app-nodes:8080,app-4=app-4.app-nodes:8080,app-5=app-5.app-nodes:8080
+			list_members 3 4 5
 			kubectl patch statefulset app -p '{"spec":{"replicas":3,"ordinals":{"start":3}}}'
 			kubectl rollout status statefulset/app --timeout=4m`},
 		// The pods get new addresses, and the nodes that formed the cluster no longer exist.
