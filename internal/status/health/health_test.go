@@ -58,6 +58,10 @@ var healthCases = []struct {
 }{
 	{"healthy", "", func(*cluster) {}},
 	{"degraded node_down@b under_replicated", "b is down (crash): start it", (*cluster).crashFollower},
+	{"degraded node_down@b under_replicated", "b is down (stopped): start it or scale up again", func(c *cluster) {
+		c.crashFollower()
+		c.b.Reason = topology.DownStopped // as after a scale-in that did not finish
+	}},
 	{"critical no_quorum@a", "start b", func(c *cluster) {
 		c.crashFollower()
 		c.seen.NoQuorum, c.seen.NoQuorumCause = true, "start b"
