@@ -53,6 +53,23 @@ func TestManual_ScaleUpForASurplusPodThatWasDown(t *testing.T) {
 	})
 }
 
+func TestManual_DeleteASurplusPodThatCannotReachItsCluster(t *testing.T) {
+	testSet(t, 4, func(t *testing.T, s *set) {
+		s.Kill(3)
+		s.Partition(3)
+		s.createPods(3)
+		s.shrink(3)
+		time.Sleep(5 * time.Minute)
+		if !slices.Contains(s.Running(), 3) {
+			t.Fatal("the pod has not waited for its cluster")
+		}
+
+		s.gracePeriod = shortGrace
+		s.deletePods(3)
+		s.awaitExit(shortGrace, 3)
+	})
+}
+
 func TestManual_BeginWithAListOfOne(t *testing.T) {
 	testSet(t, 1, func(t *testing.T, s *set) {
 		s.grow(3)

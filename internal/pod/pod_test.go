@@ -83,6 +83,20 @@ func TestScaleIn_RestartedPodWaitsForAQuorum(t *testing.T) {
 	})
 }
 
+// The surplus pod registers first, confirms the leader, and gives up its vote before the others have registered.
+func TestScaleIn_PodLeavesWhileTheOthersReturnFromACrash(t *testing.T) {
+	testSet(t, 3, func(t *testing.T, s *set) {
+		s.awaitExit(time.Hour, s.shrink(2)...)
+		s.Kill(0, 1)
+		s.api.Scale(0, 3)
+		s.createPods(2)
+		s.shrink(2)
+		s.createPods(0, 1)
+		s.awaitExit(5*time.Minute, 2)
+		s.expectMembers(0, 1)
+	})
+}
+
 func TestScaleIn_PodThatNeverJoinedExits(t *testing.T) {
 	testSet(t, 3, func(t *testing.T, s *set) {
 		s.initialMembers = []int{7, 8, 9} // None of them runs.

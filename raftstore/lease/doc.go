@@ -91,7 +91,7 @@
 //   - When D grows, the leader waits the longer expiry bound also for the nodes that are silent at that moment.
 //   - While several nodes lose packets, the leader waits longer before it reports a lease as ended (loss.go).
 //   - A leader reports no lease as ended while the quorum for a round is D/4 later than usual, or after it has had
-//     none for D.
+//     none for D. That does not protect a node that has been silent since the election.
 //   - The leader replaces a stream that carries no pong for 3/4 of D, and uses it until the new one
 //     is ready. A node that receives no ping for that long dials the leader (reverse_dial.go), so a
 //     firewall that rejects inbound connections at one end costs no lease. A voter then also considers

@@ -532,7 +532,7 @@ func (g *granter) State(n Node, now time.Duration) State {
 	endsAt := max(h.expiry, h.priorExpiry)
 	if !h.ended {
 		endsAt = max(endsAt, h.expiry+g.loss.grace(h.lastRequest, g.announced))
-		if g.isQuorumOverdue(now) {
+		if g.isQuorumOverdue(now) && !h.inGrace {
 			endsAt = max(endsAt, now+g.announced/retriesPerLease)
 		}
 		h.ended = now >= endsAt

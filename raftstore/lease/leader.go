@@ -441,7 +441,7 @@ func (l *Leases) StateOf(n *topology.Node) State {
 }
 
 // IsUndecided reports whether a node has not renewed its lease recently, and will either do so or lose it within about
-// one lease. It is false for the leases that cannot end: the leader's own, and all while no quorum confirms the leader.
+// one lease. It is false for leases that may never end: the leader's own, and all while no quorum confirms the leader.
 // A caller that waited for those could wait forever, because the quorum may need the registration of another voter.
 func (l *Leases) IsUndecided(n *topology.Node) bool {
 	l.leader.mu.Lock()
@@ -483,7 +483,8 @@ func (l *Leases) State(n Node) (State, bool) {
 	if n.Incarnation == l.config.Self {
 		return State{Renewing: l.Valid(n.Registration), Remaining: expiryBound(d), Duration: d}, true
 	}
-	if l.leader.phase(now) == quorumLost {
+	// A node that has been silent since the election may have restarted, and the quorum may need its registration.
+	if h := l.leader.granter.holders[n.Incarnation]; l.leader.phase(now) == quorumLost && (h == nil || !h.inGrace) {
 		return State{Remaining: d, Duration: d}, true
 	}
 	return l.leader.granter.State(n, now), true

@@ -286,6 +286,27 @@ func TestLeader_RegainsLeaseWithQuorum(t *testing.T) {
 	})
 }
 
+// Voter c has restarted. It can confirm no round until it has registered again, and for that its old lease must end.
+func TestLeader_EndsALeaseOfAnEarlierTermWithoutQuorum(t *testing.T) {
+	t.Parallel()
+	bubble.Test(t, func(t *testing.T) {
+		cluster := newTestCluster(t, 3, 3)
+		leader := cluster.nodes[0]
+		cluster.net.Isolate("10.0.0.3")
+		cluster.run()
+		cluster.elect(0, 1)
+		cluster.eventually(100*time.Millisecond, "b has confirmed a round", cluster.nodes[1].hasLease)
+		cluster.net.Isolate("10.0.0.2")
+		hasEnded := func(i int) bool {
+			state, _ := leader.State(cluster.member(i))
+			return state.Expired
+		}
+		cluster.consistently(MaxDuration, "an earlier lease of c may last", func() bool { return !hasEnded(2) })
+		cluster.eventually(time.Second, "the lease of c has ended", func() bool { return hasEnded(2) })
+		cluster.consistently(2*MaxDuration, "the lease of b has not ended", func() bool { return !hasEnded(1) })
+	})
+}
+
 // A lease becomes invalid immediately when the node applies another registration or calls Release.
 func TestLeases_InvalidAfterRegistrationOrRelease(t *testing.T) {
 	t.Parallel()

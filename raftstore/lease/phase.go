@@ -39,7 +39,7 @@ const (
 	// granting means that a quorum confirmed a round within the last lease duration.
 	granting
 	// quorumLost means that no quorum confirmed a round within the last lease duration. This node may be
-	// the partitioned one, so it reports no lease as ended.
+	// the partitioned one, so it ends only the leases of nodes that have been silent since the election.
 	quorumLost
 )
 
