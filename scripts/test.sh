@@ -18,7 +18,7 @@ long="full matrix matrix-short-lease sequences mutations histories engine-histor
 # like those of the other modules. All other directories of the library are in the quick tier.
 table_dirs="./replica ./replica/lock ./replica/statemachine"
 system_dirs="$table_dirs ./replica/internal/sim ./internal/systemtest/... ./clustertest ./internal/repotest
-	./internal/lab/... ./cmd/..."
+	./internal/lab/... ./internal/pod ./cmd/..."
 other_modules="adapters examples bench"
 matrix=./internal/systemtest/matrix
 
@@ -180,6 +180,7 @@ step_engine-histories() { ## random faults in the simulators of tables (SEEDS=10
 step_race-system() { ## the race detector on the system tests, and on each feature in a rollout and a split
 	run_race_tests -short ./internal/systemtest/... ./clustertest
 	run_race_tests -run '^TestMatrix$/./^(rolling-restart|split)$/3-nodes' $matrix
+	run_race_tests -run '^TestRestart' ./internal/pod # All of its tests would take half an hour.
 }
 
 step_race-tables() { ## the race detector on tables, locks and state machines
