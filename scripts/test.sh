@@ -178,9 +178,8 @@ step_engine-histories() { ## random faults in the simulators of tables (SEEDS=10
 }
 
 step_race-system() { ## the race detector on the system tests, and on each feature in a rollout and a split
-	run_race_tests -short ./internal/systemtest/... ./clustertest
+	run_race_tests -short ./internal/systemtest/... ./clustertest ./internal/pod
 	run_race_tests -run '^TestMatrix$/./^(rolling-restart|split)$/3-nodes' $matrix
-	run_race_tests -run '^TestRestart' ./internal/pod # All of its tests would take half an hour.
 }
 
 step_race-tables() { ## the race detector on tables, locks and state machines

@@ -178,6 +178,24 @@ func (s *set) deletePods(ordinals ...int) {
 	}
 }
 
+// Kill also waits until Run has returned, because a killed process does nothing more to its volume.
+func (s *set) Kill(ordinals ...int) {
+	s.Cluster.Kill(ordinals...)
+	for _, i := range ordinals {
+		s.awaitEnd(i)
+	}
+}
+
+// awaitEnd waits for a container that ends without a signal.
+func (s *set) awaitEnd(ordinal int) {
+	s.t.Helper()
+	select {
+	case <-s.App(ordinal).exited:
+	case <-time.After(10 * time.Minute):
+		s.t.Fatalf("%s still runs", name(ordinal))
+	}
+}
+
 // awaitExit checks that signaled pods exit without an error, each within a limit. It returns the longest duration.
 func (s *set) awaitExit(limit time.Duration, ordinals ...int) (longest time.Duration) {
 	s.t.Helper()

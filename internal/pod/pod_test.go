@@ -311,7 +311,7 @@ func TestLeave_OfACrashedPodCostsItsSuccessorOneRestart(t *testing.T) {
 
 		s.speedUpCopies()
 		s.grow(4)
-		<-s.App(3).exited
+		s.awaitEnd(3)
 		s.startContainers(3)
 		s.expectMembers(0, 1, 2, 3)
 	})
@@ -336,12 +336,12 @@ func TestLeftNode_JoinsOnlyInAnotherPod(t *testing.T) {
 	testSet(t, 4, func(t *testing.T, s *set) {
 		s.must(s.App(0).notes.Set(t.Context(), "deleted", "text"))
 		s.must(s.Node(3).Leave(t.Context())) // as "clusterkit leave" does
-		<-s.App(3).exited
+		s.awaitEnd(3)
 		s.must(s.App(0).notes.Delete(t.Context(), "deleted"))
 
 		for range 2 {
 			s.startContainers(3)
-			<-s.App(3).exited
+			s.awaitEnd(3)
 			err := s.App(3).err
 			if !errors.Is(err, clusterkit.ErrLeft) || !strings.Contains(err.Error(), "delete the pod") {
 				t.Fatalf("a restarted container has returned %v, want ErrLeft with advice", err)
@@ -381,7 +381,7 @@ func TestLeftNode_UnexplainedMarkerStays(t *testing.T) {
 		s.must(os.WriteFile(filepath.Join(s.DataDir(2), raftstore.LeaveMarkerFile), []byte("wipe it"), 0o600))
 		for range 2 {
 			s.createPods(2)
-			<-s.App(2).exited
+			s.awaitEnd(2)
 			if err := s.App(2).err; err == nil || !strings.Contains(err.Error(), "wipe it") {
 				t.Fatalf("a new pod has returned %v, want the marker's reason", err)
 			}
