@@ -3,7 +3,7 @@
 // decide how to store it.
 //
 // Every process embeds one node, a [ClusterKit]. Keys hash to partitions, 16 by
-// default. Each partition lives on three nodes: one primary and two replicas.
+// default. Each partition has three replicas: a primary and two followers.
 // When a node joins or fails, the cluster reassigns partitions, and every node
 // learns the result. There is no external coordinator.
 //
@@ -11,53 +11,32 @@
 //
 //   - [ClusterKit.GetPartition] returns the partition of a key.
 //   - [ClusterKit.GetPrimary] returns the node that accepts its writes.
-//   - [ClusterKit.GetReplicas] returns the other nodes that must receive them.
+//   - [ClusterKit.GetReplicas] returns the followers, which must receive them too.
 //   - [ClusterKit.GetNodes] returns both.
 //   - [ClusterKit.IsPrimary] reports whether this node is the primary.
-//   - [ClusterKit.IsReplica] reports whether it is one of the replicas.
+//   - [ClusterKit.IsReplica] reports whether it is a follower.
 //   - [ClusterKit.GetMyNodeID] returns this node's ID.
 //   - [ClusterKit.OnPartitionChange] is the hook. It says when a node must copy a partition.
 //
 // The seven methods read local memory, so you can call them for every request.
-// This program answers where a key belongs, until it gets a signal:
+// Only two options are required:
 //
-//	func main() {
-//		options, err := clusterkit.OptionsFromEnv()
-//		if err != nil {
-//			log.Fatal(err)
-//		}
-//		options.MinCopyTime = -1 // The hook below starts no goroutine that the node would have to wait for.
-//		ck, err := clusterkit.NewClusterKit(options)
-//		if err != nil {
-//			log.Fatal(err)
-//		}
-//		ck.OnPartitionChange(func(partitionID string, from, to *clusterkit.Node) {
-//			if from != nil && to.ID == ck.GetMyNodeID() {
-//				log.Printf("copy %s from %s", partitionID, from.ID) // Copy the data before you return.
-//			}
-//		})
-//		mux := http.NewServeMux()
-//		mux.HandleFunc("GET /owner/{key}", func(w http.ResponseWriter, r *http.Request) {
-//			partition, err := ck.GetPartition(r.PathValue("key"))
-//			if err != nil {
-//				http.Error(w, err.Error(), http.StatusServiceUnavailable)
-//				return
-//			}
-//			fmt.Fprintf(w, "%s; this node owns it: %t\n", partition.ID, ck.IsPrimary(partition))
-//		})
-//		ck.Mount(mux) // The handler shares HTTP_ADDR with the cluster's own API.
-//		ctx, stop := signal.NotifyContext(context.Background(), syscall.SIGINT, syscall.SIGTERM)
-//		defer stop()
-//		if err := ck.Run(ctx, nil); err != nil {
-//			log.Fatal(err)
-//		}
-//	}
+//	ck, err := clusterkit.NewClusterKit(clusterkit.Options{NodeID: "node-1", HTTPAddr: ":8080"})
+//	ck.OnPartitionChange(func(partitionID string, copyFrom, copyTo *clusterkit.Node) {
+//		// The node copyTo must now copy this partition.
+//	})
+//	err = ck.Start()
 //
-// Each process gets its own NODE_ID, HTTP_ADDR and DATA_DIR; see [OptionsFromEnv].
-// The node "node-1" bootstraps the cluster. Every other node sets JOIN_ADDR to the
-// HTTP_ADDR of a member. [ClusterKit.Run] starts the node, and stops it
-// gracefully. A program that has a main loop of its own calls
-// [ClusterKit.Start], [ClusterKit.WaitReady] and [ClusterKit.Stop] instead.
+//	partition, err := ck.GetPartition("user:123")
+//	primary := ck.GetPrimary(partition)    // accepts the key's writes
+//	followers := ck.GetReplicas(partition) // must receive them too
+//	mine := ck.IsPrimary(partition)
+//
+// The node "node-1" bootstraps the cluster. Every other node sets JoinAddr to the
+// HTTPAddr of a member. Most programs read these options with [OptionsFromEnv], and
+// call [ClusterKit.Run], which starts the node and stops it gracefully. A program
+// with a main loop of its own calls [ClusterKit.Start], [ClusterKit.WaitReady] and
+// [ClusterKit.Stop] instead.
 //
 // Everything else is optional, and builds on this core.
 //
@@ -82,14 +61,14 @@
 // # If you replicate the data yourself
 //
 // Give each node a local database as a plain store, and send each change to the
-// replicas with [ClusterKit.Replicate].
+// followers with [ClusterKit.Replicate].
 //
 // Suppose that IsPrimary returns true, and the partition moves before your code
 // has stored the value. The new primary then lacks the write. [ClusterKit.Write]
 // and [ClusterKit.Read] close that gap: they succeed only if the node owned the key
 // for the whole call, and a planned move waits for Write. [ClusterKit.OnTransition]
 // is the hook for a copy that can fail, and for deleting a partition that has left.
-// [Bring your own storage] has the rules.
+// [Write your own replication] has the rules.
 //
 // # If code must run on one node
 //
@@ -97,7 +76,7 @@
 // requests for one key meet in one process. [ClusterKit.Singleton] runs a
 // background job on one node. Both can overlap with their successors after a
 // network cut. [Routes and jobs] says what to do about that, and when to choose
-// [ClusterKit.RunOnPrimary], the Reconcile method of a table, or the locks of
+// [ClusterKit.RunOnPrimary]. Callers that must take turns use the locks of
 // package [github.com/skshohagmiah/clusterkit/replica/lock].
 //
 // # If you operate the cluster
@@ -108,6 +87,6 @@
 // at /metrics. Programs outside the cluster route requests with package
 // [github.com/skshohagmiah/clusterkit/client].
 //
-// [Bring your own storage]: https://github.com/skshohagmiah/clusterkit/blob/main/docs/own-storage.md
+// [Write your own replication]: https://github.com/skshohagmiah/clusterkit/blob/main/docs/own-protocol.md
 // [Routes and jobs]: https://github.com/skshohagmiah/clusterkit/blob/main/docs/routes-and-jobs.md
 package clusterkit

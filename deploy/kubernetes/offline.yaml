@@ -1,4 +1,4 @@
-# Runs one command of the CLI on the volume of a stopped pod, to recover a lost quorum; see docs/recovery.md.
+# Runs one command of the CLI on the volume of a stopped pod, to recover a lost quorum; see docs/problems.md.
 # These commands only use the files, so the pod does not get the cluster's secret.
 apiVersion: v1
 kind: Pod

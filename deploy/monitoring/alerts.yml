@@ -1,5 +1,5 @@
 # Prometheus rules for ClusterKit. Scrape each cluster as one job, every 15 to 30 seconds. Page someone for the severity
-# critical, open a ticket for warning, and only display info. docs/alerts.md has the steps for each alert.
+# critical, open a ticket for warning, and only display info. docs/problems.md has the steps for each alert.
 #
 # The nodes decide what is wrong and how much it matters, and three alerts pass that on. The others cover what no node
 # can tell from its present state: that it is absent, that something has happened, or that a trend will end badly.
@@ -54,7 +54,7 @@ groups:
         annotations:
           summary: "{{ or $labels.job \"ClusterKit\" }}: Prometheus reaches no node that keeps a quorum"
           description: "Start every node with its data directory. If they run, check the network and the scrapes."
-          runbook_url: https://github.com/skshohagmiah/clusterkit/blob/main/docs/alerts.md#clusterkitdown
+          runbook_url: https://github.com/skshohagmiah/clusterkit/blob/main/docs/problems.md#clusterkitdown
 
       # The cluster has been critical for a minute of the last two. "for" would start over whenever a failing
       # role moves to the next node, or one problem turns into another.
@@ -68,7 +68,7 @@ groups:
         annotations: &problem
           summary: "{{ $labels.job }} has the problem {{ $labels.kind }}{{ with $labels.name }} in {{ . }}{{ end }}"
           description: "clusterkit status names the nodes and the partitions, and says what to do."
-          runbook_url: https://github.com/skshohagmiah/clusterkit/blob/main/docs/alerts.md#{{$labels.kind}}
+          runbook_url: https://github.com/skshohagmiah/clusterkit/blob/main/docs/problems.md#{{$labels.kind}}
 
       # The problem has lasted for ten of the last 20 minutes, so a job that sometimes succeeds counts too.
       - alert: ClusterKitDegraded
@@ -94,7 +94,7 @@ groups:
         annotations:
           summary: "{{ $labels.job }}: a partition resumed from a replica that may be missing acknowledged writes"
           description: "The logs name the partition and the reason. Restore the data from its source or a backup."
-          runbook_url: https://github.com/skshohagmiah/clusterkit/blob/main/docs/recovery.md#writes-may-be-lost
+          runbook_url: https://github.com/skshohagmiah/clusterkit/blob/main/docs/problems.md#writes-may-be-lost
 
       # Calls can fail in a sound cluster, for example from overload. The three parts are the calls of a table that
       # gave up, the requests that its primaries refused, which include those of outside clients, and routed requests.
@@ -114,7 +114,7 @@ groups:
         annotations:
           summary: "{{ $labels.job }}: calls of {{ or $labels.table $labels.route }} keep failing"
           description: "Run clusterkit status. If it shows no problem, look for overload or for very short deadlines."
-          runbook_url: https://github.com/skshohagmiah/clusterkit/blob/main/docs/alerts.md#clusterkitcallsfail
+          runbook_url: https://github.com/skshohagmiah/clusterkit/blob/main/docs/problems.md#clusterkitcallsfail
 
       - alert: ClusterKitNodeMissing
         expr: |
@@ -127,7 +127,7 @@ groups:
         annotations:
           summary: "{{ $labels.job }}: {{ $labels.instance }} cannot be scraped, has not joined, or keeps restarting"
           description: "See the target's error in Prometheus, and the node's log and GET /ready."
-          runbook_url: https://github.com/skshohagmiah/clusterkit/blob/main/docs/alerts.md#clusterkitnodemissing
+          runbook_url: https://github.com/skshohagmiah/clusterkit/blob/main/docs/problems.md#clusterkitnodemissing
 
       # A fifth remains of the longest validity that the cluster has had in 30 days. The threshold is relative, so that
       # it suits certificates for a day and for a year.
@@ -140,7 +140,7 @@ groups:
         annotations:
           summary: "{{ $labels.instance }}: {{ $labels.file }} expires in {{ $value | humanizeDuration }}"
           description: "Replace the certificate file. The node reloads it automatically."
-          runbook_url: https://github.com/skshohagmiah/clusterkit/blob/main/docs/security.md#your-own-authority
+          runbook_url: https://github.com/skshohagmiah/clusterkit/blob/main/docs/security.md#use-your-own-authority
 
       - alert: ClusterKitStorageFillsUp
         expr: |
@@ -151,7 +151,7 @@ groups:
         annotations:
           summary: "{{ $labels.instance }}: the storage will be full within 4 hours"
           description: "Delete data, add space or add nodes. A full node refuses writes that add data."
-          runbook_url: https://github.com/skshohagmiah/clusterkit/blob/main/docs/recovery.md#a-disk-is-full
+          runbook_url: https://github.com/skshohagmiah/clusterkit/blob/main/docs/problems.md#a-disk-is-full
 
       # A repair can be over between two scrapes, but the disk remains suspect. If the targets have a label "node" of
       # their own, Prometheus renames ours to exported_node.
@@ -163,7 +163,7 @@ groups:
         annotations:
           summary: "{{ $labels.job }}: {{ or $labels.exported_node $labels.node }} has found damage or a stopped machine"
           description: "Its log says which. Damage is repaired automatically, but replace a disk on which it returns."
-          runbook_url: https://github.com/skshohagmiah/clusterkit/blob/main/docs/recovery.md#damaged-data
+          runbook_url: https://github.com/skshohagmiah/clusterkit/blob/main/docs/problems.md#damaged
 
       # Health covers nodes and partitions, and not single keys.
       - alert: ClusterKitKeysParked
@@ -173,4 +173,4 @@ groups:
         annotations:
           summary: "{{ $labels.job }}: {{ $value }} keys of table {{ $labels.table }} are parked"
           description: "Their Reconcile function crashes the process. Fix it, and then write or delete the keys."
-          runbook_url: https://github.com/skshohagmiah/clusterkit/blob/main/docs/recovery.md#a-key-crashes-the-nodes
+          runbook_url: https://github.com/skshohagmiah/clusterkit/blob/main/docs/problems.md#a-key-crashes-the-nodes

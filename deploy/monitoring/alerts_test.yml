@@ -136,7 +136,7 @@ tests:
             exp_annotations:
               summary: kv has the problem job_failing in import
               description: clusterkit status names the nodes and the partitions, and says what to do.
-              runbook_url: https://github.com/skshohagmiah/clusterkit/blob/main/docs/alerts.md#job_failing
+              runbook_url: https://github.com/skshohagmiah/clusterkit/blob/main/docs/problems.md#job_failing
 
   - name: a pause is forgotten
     interval: 1m

@@ -38,10 +38,24 @@ var (
 	unusedName = regexp.MustCompile(`(declared|imported|imported as \w+) and not used`)
 )
 
+const manualIndex = "docs/README.md"
+
 // markdownPages returns the paths of all Markdown files, with forward slashes.
 func markdownPages(t *testing.T) []string {
 	t.Helper()
-	var pages []string
+	return filesOfRepository(t, ".md")
+}
+
+// manualPages returns the paths of the manual's pages, including its index.
+func manualPages(t *testing.T) []string {
+	t.Helper()
+	return slices.DeleteFunc(markdownPages(t), func(page string) bool { return !strings.HasPrefix(page, "docs/") })
+}
+
+// filesOfRepository returns the paths of the files that have one of the extensions, with forward slashes.
+func filesOfRepository(t *testing.T, extensions ...string) []string {
+	t.Helper()
+	var files []string
 	err := fs.WalkDir(os.DirFS("."), ".", func(name string, entry fs.DirEntry, err error) error {
 		if err != nil {
 			return err
@@ -49,15 +63,15 @@ func markdownPages(t *testing.T) []string {
 		if name == ".git" && entry.IsDir() || name == "bin" {
 			return fs.SkipDir
 		}
-		if path.Ext(name) == ".md" {
-			pages = append(pages, name)
+		if !entry.IsDir() && slices.Contains(extensions, path.Ext(name)) {
+			files = append(files, name)
 		}
 		return nil
 	})
-	if err != nil || len(pages) == 0 {
-		t.Fatalf("found %d Markdown files, error: %v", len(pages), err)
+	if err != nil || len(files) == 0 {
+		t.Fatalf("found %d files with the extensions %q, error: %v", len(files), extensions, err)
 	}
-	return pages
+	return files
 }
 
 // A link points to a file or directory of the repository, and optionally to a heading in it.
@@ -156,8 +170,7 @@ func alertingProblems(t *testing.T) (kinds []string) {
 
 func TestDocs_IndexReachesEveryPage(t *testing.T) {
 	t.Parallel()
-	const index = "docs/README.md"
-	reached := []string{index}
+	reached := []string{manualIndex}
 	for i := 0; i < len(reached); i++ {
 		for _, link := range localLinks(t, reached[i]) {
 			if path.Ext(link.target) == ".md" && !slices.Contains(reached, link.target) {
@@ -167,36 +180,66 @@ func TestDocs_IndexReachesEveryPage(t *testing.T) {
 	}
 	for _, page := range markdownPages(t) {
 		if !slices.Contains(reached, page) {
-			t.Errorf("no chain of links leads from %s to %s; add a link", index, page)
+			t.Errorf("no chain of links leads from %s to %s; add a link", manualIndex, page)
 		}
 	}
 }
 
-// TestDocs_PagesStartWithCode keeps the manual's order: the usual case with its code or command comes first, and the
-// thresholds and rare cases come last.
+// A page starts with the usual case, and shows its code or command.
 func TestDocs_PagesStartWithCode(t *testing.T) {
 	t.Parallel()
-	const (
-		openingLines = 20 // about one screen
-		lastSection  = "\n## Limits and exceptions\n"
-	)
-	describeNoFeature := []string{"README.md", "getting-started.md"}
-	for _, page := range markdownPages(t) {
-		if path.Dir(page) != "docs" {
-			continue
-		}
+	const openingLines = 20 // about one screen
+	for _, page := range manualPages(t) {
 		text := readText(t, page)
 		start := codeBlockStart.FindStringIndex(text)
-		if start == nil || strings.Count(text[:start[1]], "\n") >= openingLines {
+		if page != manualIndex && (start == nil || strings.Count(text[:start[1]], "\n") >= openingLines) {
 			t.Errorf("%s has no code block in its first %d lines; start with the usual case", page, openingLines)
 		}
-		_, rest, found := strings.Cut(text, lastSection)
-		if !found && !slices.Contains(describeNoFeature, path.Base(page)) {
-			t.Errorf("%s does not end with %q", page, strings.TrimSpace(lastSection))
+	}
+}
+
+// Before you raise a limit, let the product do or say it, or find the fact's home in CONTRIBUTING.md.
+func TestDocs_StayWithinTheirBudgets(t *testing.T) {
+	t.Parallel()
+	for _, budget := range []struct {
+		what  string
+		pages []string
+		words int
+	}{
+		{"the manual", manualPages(t), 20_000},
+		{"the way to a secure, monitored service", []string{
+			"README.md", manualIndex, "docs/getting-started.md", "docs/concepts.md", "docs/three-hosts.md",
+			"docs/monitoring.md",
+		}, 4_000},
+	} {
+		words := 0
+		for _, page := range budget.pages {
+			words += len(strings.Fields(readText(t, page))) // as "wc -w" counts them, with code and tables
 		}
-		if strings.Contains(rest, "\n## ") {
-			t.Errorf("%s has a section after %q; move it up", page, strings.TrimSpace(lastSection))
+		t.Logf("%s has %d words, and a budget of %d", budget.what, words, budget.words)
+		if words > budget.words {
+			t.Errorf("%s exceeds its budget by %d words: leave something out", budget.what, words-budget.words)
 		}
+	}
+}
+
+// Comments, errors and manifests send their readers to the manual too.
+func TestDocs_PointersFromOtherFilesResolve(t *testing.T) {
+	t.Parallel()
+	pointer := regexp.MustCompile(`\b(docs/[a-z-]+\.md)(?:#([\w-]+))?`)
+	pages := manualPages(t)
+	found := 0
+	for _, file := range filesOfRepository(t, ".go", ".sh", ".yml", ".yaml", ".mod", ".html", ".js") {
+		for _, match := range pointer.FindAllStringSubmatch(readText(t, file), -1) {
+			found++
+			page, anchor := match[1], match[2]
+			if !slices.Contains(pages, page) || anchor != "" && !slices.Contains(anchors(t, page), anchor) {
+				t.Errorf("%s points to %s, which does not exist", file, match[0])
+			}
+		}
+	}
+	if found == 0 {
+		t.Fatal("no file points to the manual")
 	}
 }
 

@@ -149,7 +149,7 @@ up() {
 	start kubelet bin/kubelet --config kubelet.yaml --kubeconfig "$KUBECONFIG" --root-dir "$K/kubelet" --cert-dir pki --hostname-override node-a --node-ip $api
 }
 
-# prepare creates the Secret as in docs/deployment.md, the volumes, and a Kustomize overlay for each test.
+# prepare creates the Secret as in docs/kubernetes.md, the volumes, and a Kustomize overlay for each test.
 prepare() {
 	for _ in {1..120}; do kubectl get node/node-a serviceaccount/default >/dev/null 2>&1 && break; sleep 0.5; done
 	overlay statefulset statefulset stateful-1

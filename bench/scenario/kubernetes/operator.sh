@@ -1,5 +1,5 @@
 # shellcheck shell=bash
-# The functions that the steps call. They follow docs/deployment.md. KIND is statefulset or deployment.
+# The functions that the steps call. They follow docs/kubernetes.md. KIND is statefulset or deployment.
 set -euo pipefail
 export CLUSTER_SECRET_FILE=pki/secret
 ready='{.status.conditions[?(@.type=="Ready")].status}'

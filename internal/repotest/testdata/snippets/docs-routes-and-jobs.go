@@ -3,25 +3,21 @@ package snippets
 
 import (
 	"context"
-	"database/sql"
 	"errors"
 	"net/http"
 	"time"
 
 	"github.com/skshohagmiah/clusterkit"
-	"github.com/skshohagmiah/clusterkit/client"
 )
 
 var (
-	ck                                   *clusterkit.ClusterKit
-	options                              clusterkit.Options
-	token                                clusterkit.FencingToken
-	tx                                   *sql.Tx
-	mux                                  *http.ServeMux
-	handler, reports, longPolls, exports http.Handler
-	loadSession                          func(http.Handler) http.Handler
-	roomOf, keyOf                        func(*http.Request) string
-	sendDueInvoices                      func(ctx context.Context, epoch uint64) error
+	ck              *clusterkit.ClusterKit
+	token           clusterkit.FencingToken
+	mux             *http.ServeMux
+	handler         http.Handler
+	loadSession     func(http.Handler) http.Handler
+	roomOf          func(*http.Request) string
+	sendDueInvoices func(ctx context.Context, epoch uint64) error
 )
 
 var errTakenOver error
