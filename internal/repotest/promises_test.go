@@ -20,7 +20,7 @@ var guarantees = map[string][]string{
 	"A rolling restart fails no write": {
 		"TestRollingRestart", "TestShutdown_WaitsForCopiesAndReportsMissingOnes",
 	},
-	"A damaged file is repaired": {
+	"A damaged file of a table is repaired": {
 		"TestRepair_ReplacesOnlyTheDamagedSpan", "TestKeyLostOnAllReplicas_GetsErrDamaged",
 	},
 	"A new replica is in sync only after your hook has succeeded.": {"TestHooks_SuccessfulCopyMarksLearnerInSync"},
@@ -38,7 +38,7 @@ var guarantees = map[string][]string{
 		"TestRideThrough_SuccessorsWaitButRequestsDoNot", "TestSingleton_SuccessorWaitsInAPlannedMove",
 		"TestLock_HasOneHolderUnderNetworkFaults",
 	},
-	"After `Invalidate`, a cache returns no value that it had begun to load before.": {
+	"After a successful `Invalidate`, a cache returns no value that it had begun to load before.": {
 		"TestHistories_NoGetReturnsAnInvalidatedValue",
 	},
 	"rises with each new owner of a partition, a job or a lock": {
