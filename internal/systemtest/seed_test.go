@@ -23,6 +23,18 @@ type seedCluster struct {
 
 // newSeedCluster returns three nodes with about 15 keys in each partition. A copy takes about 1.5 s.
 func newSeedCluster(t *testing.T, minCopyTime time.Duration) *seedCluster {
+	c := newEmptySeedCluster(t, minCopyTime, (*DistributedKV).handler)
+	for range 240 {
+		c.write()
+	}
+	time.Sleep(time.Minute) // A new cluster takes shortcuts.
+	return c
+}
+
+// newEmptySeedCluster returns three nodes without keys. A copy takes 100 ms for each key of its partition.
+func newEmptySeedCluster(
+	t *testing.T, minCopyTime time.Duration, handlerOf func(*DistributedKV) http.Handler,
+) *seedCluster {
 	var network clusterkit.Network // of the node that starts
 	c := &seedCluster{t: t}
 	c.Cluster = clustertest.NewCluster(t, 3, func(ck *clusterkit.ClusterKit) *DistributedKV {
@@ -30,7 +42,7 @@ func newSeedCluster(t *testing.T, minCopyTime time.Duration) *seedCluster {
 			ck: ck, store: make(map[string]string), client: clientOn(network), printf: func(string, ...any) {},
 		}
 		kv.client.Timeout = time.Second
-		handler := kv.handler()
+		handler := handlerOf(kv)
 		ck.Mount(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 			if r.URL.Path == "/get" {
 				time.Sleep(100 * time.Millisecond)
@@ -40,10 +52,6 @@ func newSeedCluster(t *testing.T, minCopyTime time.Duration) *seedCluster {
 		kv.registerHook()
 		return kv
 	}, func(_ int, o *clusterkit.Options) { network, o.Config, o.MinCopyTime = o.Network, nil, minCopyTime })
-	for range 240 {
-		c.write()
-	}
-	time.Sleep(time.Minute) // A new cluster takes shortcuts.
 	return c
 }
 
