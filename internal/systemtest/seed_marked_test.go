@@ -15,7 +15,21 @@ import (
 // The original Set cannot tell a client's write from the primary's. A client with old routes writes to the former
 // primary, which is now a replica and keeps the write to itself. Here the primary marks the requests with which it
 // replicates, and a replica forwards all others.
-type MarkedKV struct{ *DistributedKV }
+//
+// Set also replicates to GetNodes and not to GetReplicas. If the partition moves during storeLocally, GetReplicas omits
+// the new primary, which would never get the write.
+type MarkedKV struct {
+	*DistributedKV
+	storeLocally func(key, value string)
+}
+
+func newMarkedKV(original *DistributedKV) *MarkedKV {
+	return &MarkedKV{DistributedKV: original, storeLocally: func(key, value string) {
+		original.mu.Lock()
+		defer original.mu.Unlock()
+		original.store[key] = value
+	}}
+}
 
 func (kv *MarkedKV) Set(key, value string, marked bool) error {
 	if marked { // Only a primary marks a request.
@@ -27,26 +41,22 @@ func (kv *MarkedKV) Set(key, value string, marked bool) error {
 		return err
 	}
 	if !kv.ck.IsPrimary(partition) { // A replica forwards too.
-		primary := kv.ck.GetPrimary(partition)
-		if primary == nil {
-			return clusterkit.ErrUnavailable
-		}
+		primary := kv.ck.GetPrimary(partition) // httpPost fails for nil.
 		return kv.httpPost(primary, key, value, false)
 	}
 	kv.storeLocally(key, value)
-	for _, replica := range kv.ck.GetReplicas(partition) {
-		err = errors.Join(err, kv.httpPost(&replica, key, value, true))
+	for _, node := range kv.ck.GetNodes(partition) { // The primary may have moved.
+		if node.ID != kv.ck.GetMyNodeID() {
+			err = errors.Join(err, kv.httpPost(&node, key, value, true))
+		}
 	}
 	return err
 }
 
-func (kv *MarkedKV) storeLocally(key, value string) {
-	kv.mu.Lock()
-	defer kv.mu.Unlock()
-	kv.store[key] = value
-}
-
 func (kv *MarkedKV) httpPost(node *clusterkit.Node, key, value string, marked bool) error {
+	if node == nil {
+		return errors.New("the partition has no primary")
+	}
 	form := url.Values{"key": {key}, "value": {value}, "marked": {strconv.FormatBool(marked)}}
 	if got := readReply(kv.client.PostForm("http://"+node.IP+"/kv/set", form)); got.status != http.StatusOK {
 		return fmt.Errorf("status %d: %s", got.status, got.body)
@@ -56,7 +66,7 @@ func (kv *MarkedKV) httpPost(node *clusterkit.Node, key, value string, marked bo
 
 // markedHandler is like [DistributedKV.handler], but writes with [MarkedKV.Set].
 func markedHandler(original *DistributedKV) http.Handler {
-	kv := &MarkedKV{original}
+	kv := newMarkedKV(original)
 	mux := http.NewServeMux()
 	mux.Handle("/", original.handler())
 	mux.HandleFunc("/kv/set", func(w http.ResponseWriter, r *http.Request) {

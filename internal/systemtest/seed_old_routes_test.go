@@ -32,8 +32,8 @@ func (c *seedCluster) writeWithOldRoutes(ctx context.Context, currentRoutes func
 		if primary == nil {
 			continue
 		}
-		got := readReply(httpClient.PostForm("http://"+primary.Addr+"/kv/set", url.Values{"key": {key}, "value": {key}}))
-		if got.status == http.StatusOK {
+		form := url.Values{"key": {key}, "value": {key}}
+		if readReply(httpClient.PostForm("http://"+primary.Addr+"/kv/set", form)).status == http.StatusOK {
 			c.keys = append(c.keys, key)
 		}
 	}
@@ -98,4 +98,32 @@ func TestMarkedKV_KeepsWritesOfAClientWithOldRoutes(t *testing.T) {
 			})
 		})
 	}
+}
+
+func TestMarkedKV_KeepsAWriteWhosePartitionMoves(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		const key = "color"
+		c := newEmptySeedCluster(t, 0, markedHandler)
+		former := c.primaryOf(key)
+		partition, err := former.ck.GetPartition(key)
+		must(t, err)
+
+		kv := newMarkedKV(former)
+		store := kv.storeLocally
+		kv.storeLocally = func(key, value string) {
+			next := former.ck.GetReplicas(partition)[0]
+			must(t, former.ck.Admin().MovePartition(t.Context(), partition.ID, "", next.ID))
+			c.WaitHealthy()
+			store(key, value)
+		}
+		must(t, kv.Set(key, "blue", false))
+
+		primary := c.primaryOf(key)
+		if primary == former {
+			t.Fatal("the partition has not moved")
+		}
+		if value, err := primary.Get(key); value != "blue" {
+			t.Errorf("the new primary returns %q, %v; want the acknowledged write", value, err)
+		}
+	})
 }
