@@ -40,7 +40,7 @@ func (kv *MarkedKV) Set(key, value string, marked bool) error {
 	if err != nil {
 		return err
 	}
-	if !kv.ck.IsPrimary(partition) { // A replica forwards too.
+	if !kv.ck.IsPrimary(partition) { // A follower forwards too.
 		primary := kv.ck.GetPrimary(partition) // httpPost fails for nil.
 		return kv.httpPost(primary, key, value, false)
 	}
