@@ -92,7 +92,8 @@ func (c *ClusterKit) Run(ctx context.Context, server *http.Server, options ...Wo
 // keeps trying in the background; use WaitReady to wait for it.
 //
 // If the files of its tables are damaged, Start first waits up to 30 seconds for the cluster to confirm
-// that other nodes have the data. The node then copies it again. Otherwise Start fails; see docs/recovery.md.
+// that other nodes have the data. The node then copies it again. Otherwise Start fails; see "Tables cannot be opened"
+// in docs/problems.md.
 //
 // An error means that the node cannot run, and Start has released its resources. Typical causes are
 // an address in use, a DataDir that belongs to another node, ErrRefused and ErrLeft. A second call
@@ -367,7 +368,7 @@ func (c *ClusterKit) Streams() Streams { return Streams{c.node.Connections} }
 
 // Listen returns a listener for the streams that nodes open with Dial. A stream can carry
 // any protocol, such as HTTP or gRPC. It needs no additional port or certificate, and has the same
-// protection as the cluster port; see docs/security.md.
+// protection as the cluster port; see [Security].
 //
 // Each accepted connection is a Stream. The caller must close it, because closing the listener does
 // not. Accept returns net.ErrClosed after the node has stopped.

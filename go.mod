@@ -8,7 +8,7 @@ require (
 	github.com/cespare/xxhash/v2 v2.3.0
 	github.com/hashicorp/go-hclog v1.6.3
 	github.com/hashicorp/go-msgpack/v2 v2.1.5
-	github.com/hashicorp/memberlist v0.6.0 // this, raft, raft-boltdb and go-metrics change together: see docs/design.md
+	github.com/hashicorp/memberlist v0.6.0 // this, raft, raft-boltdb and go-metrics change together: see .github/CONTRIBUTING.md
 	github.com/hashicorp/raft v1.7.3
 	github.com/hashicorp/raft-boltdb/v2 v2.3.1
 	github.com/mattn/go-isatty v0.0.17

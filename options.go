@@ -89,7 +89,7 @@ type Options struct {
 	// starting or stopping it moves nothing. It excludes Weight.
 	//
 	// A node that restarts with this option is drained, so its program must keep its stores and hooks until it
-	// holds no replicas. The node may still vote; see NonVoter and docs/deployment.md. Default: false.
+	// holds no replicas. The node may still vote; see NonVoter. Default: false.
 	ForwardOnly bool
 	// NonVoter keeps the node from becoming a Raft voter. Set it on machines that may vanish together, such as
 	// spot instances, and leave it off on at least three nodes. Health reports if there are fewer.
@@ -165,8 +165,8 @@ type Options struct {
 	// clusterkit_node with prometheus.WrapRegistererWith. Default: none.
 	Registerer prometheus.Registerer
 	// TracerProvider turns on OpenTelemetry tracing for the tables of package replica. The node ends spans on
-	// goroutines that must not block, so export them in batches. See docs/monitoring.md.
-	// Default: no tracing, even if the program has set a global provider.
+	// goroutines that must not block, so export them in batches. Default: no tracing, even if the program has set a
+	// global provider.
 	TracerProvider trace.TracerProvider
 	// Network replaces the operating system's network, for tests and simulations.
 	Network Network
@@ -218,7 +218,7 @@ type Config struct {
 
 // Bind holds the host:port addresses that a node listens on. Set them behind published ports or 1:1 NAT.
 // The port numbers may differ from the advertised ones, and ":9001" listens on all interfaces. Crash links
-// prove nothing through NAT, so failover waits for the lease; see docs/deployment.md.
+// prove nothing through NAT, so failover waits for the lease.
 //
 // Each field defaults to the field of [Options] with the same name. If Security.AllowedCIDRs is set and this
 // machine does not have the advertised IP address, the default is the same port on all interfaces.
@@ -241,10 +241,9 @@ type Failover struct {
 	// all nodes. Default: 400 ms.
 	//
 	// Use 50 ms if all nodes are in one data center. The other timeouts of a failover shrink with
-	// the lease, so a lost host then stops writes for about 75 ms instead of 450. In return, an idle
-	// node needs about 40 % more CPU time, and a node that stalls for 40 ms may be failed over
-	// although it is healthy. 20 ms needs cores that nothing else competes for. Health
-	// reports a lease that keeps growing. See docs/failover.md.
+	// the lease, and docs/benchmarks.md shows the gain. In return, an idle node needs about 40 % more CPU time, and a
+	// node that stalls for 40 ms may be failed over although it is healthy. 20 ms needs cores that nothing else
+	// competes for. Health reports a lease that keeps growing.
 	MinLease time.Duration
 	// RideThrough is how long the node's running jobs, locks and routed requests continue after its
 	// lease has expired, up to 1 min. Only the Raft leader renews leases, so this is the time that
@@ -388,8 +387,8 @@ type Security struct {
 	// Default: 16,384 connections, 1,000,000 watches and 1 GiB.
 	TotalClientLimits ClientLimits
 	// ForwardServices names the Services that every authenticated client may reach through HTTPAddr, if it
-	// cannot reach their addresses; see docs/deployment.md. The service sees a connection from this node,
-	// so list only services that authenticate their clients. Operators may reach all Services. Default: none.
+	// cannot reach their addresses. The service sees a connection from this node, so list only services that
+	// authenticate their clients. Operators may reach all Services. Default: none.
 	ForwardServices []string
 }
 

@@ -172,7 +172,7 @@ type FencingToken struct {
 // the loss up to 300 ms after its last renewal, when a new primary may already serve.
 //
 // Write does not store or replicate anything. If the data is on the nodes, the write function stores
-// it and then calls [ClusterKit.Replicate]. docs/own-storage.md has the rules.
+// it and then calls [ClusterKit.Replicate]. docs/own-protocol.md has the rules.
 //
 // The partition must have Settings.MinInSyncReplicas in-sync replicas before and after the call. There
 // is no minimum for a program without tables and data hooks, such as one with StorageNone, or for the

@@ -186,7 +186,8 @@ type NodeIntent = topology.NodeIntent
 //   - BalanceBy BalanceBy: what the planner evens out when it moves primary roles. Default: BalanceByLoad.
 type Settings = topology.Settings
 
-// BalanceBy says what the planner evens out when it moves primary roles. See docs/deployment.md.
+// BalanceBy says what the planner evens out when it moves primary roles. Such a move ends the partition's streams and
+// restarts its jobs, so choose BalanceByCount if that costs more than an even load gains.
 type BalanceBy = topology.BalanceBy
 
 // The values of [BalanceBy].

@@ -152,7 +152,7 @@ func WithLogger(l *slog.Logger) Option {
 }
 
 // WithTracerProvider turns on OpenTelemetry tracing for the tables that replica.Dial creates with this client.
-// See docs/monitoring.md. Default: no tracing, even if the program has set a global provider.
+// Default: no tracing, even if the program has set a global provider.
 func WithTracerProvider(p trace.TracerProvider) Option {
 	return func(o *options) { o.tracerProvider = p }
 }

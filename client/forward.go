@@ -54,7 +54,7 @@ const (
 	// node has closed one, and after the node was down.
 	//
 	// If another server takes over the address before the client has noticed any of that, it can receive the
-	// application's requests, but not the token of WithAuthToken. See docs/security.md.
+	// application's requests, but not the token of WithAuthToken.
 	ForwardAuto Forwarding = iota
 	// ForwardAlways connects only to the seeds.
 	ForwardAlways

@@ -75,12 +75,12 @@ type Store[A any] struct {
 //   - Two nodes forward a request back and forth. The check sees that only if each hop takes a connection, as
 //     with HTTP/1.1.
 //
-// The message has the key, its writes and reads, the events, and the rule of docs/own-storage.md that is probably
+// The message has the key, its writes and reads, the events, and the rule of docs/own-protocol.md that is probably
 // broken. Requests may fail during an event, and a failed write may appear and disappear. A killed node keeps all that
 // it has written to its files, so the check does not find a missing fsync. Because a failed write may appear at any
 // time, it also misses a replica that accepts the late write of a former primary. Virtual time stands still while code
-// runs, so it rarely finds a race between two statements that do not wait. It restores no older disk, so it
-// misses the lack of OnPosition.
+// runs, so it rarely finds a race between two statements that do not wait. It restores no older disk, so it misses the
+// lack of OnPosition.
 //
 // The check sets Options.MinCopyTime to -1, because its partitions are so small that the timer would hide a hook which
 // returns before its copy ends. If you rely on that timer, set it in an [Option].

@@ -34,7 +34,7 @@ func (o *operation) precedes(other *operation) bool {
 
 // history is the operations of one key, in the order in which they began.
 //
-// It demands less than linearizability, which the rules of docs/own-storage.md do not give: a write that is in flight
+// It demands less than linearizability, which the rules of docs/own-protocol.md do not give: a write that is in flight
 // or has failed may be on only some replicas, so reads may alternate between it and the value before.
 type history []*operation
 

@@ -14,9 +14,9 @@ import (
 type rule string
 
 const (
-	sectionWrite    = "\nSee docs/own-storage.md#write-on-the-primary"
-	sectionCopy     = "\nSee docs/own-storage.md#copy-a-partition"
-	sectionYourself = "\nSee docs/own-storage.md#what-you-must-do-yourself"
+	sectionWrite    = "\nSee docs/own-protocol.md#write-on-the-primary"
+	sectionCopy     = "\nSee docs/own-protocol.md#copy-a-partition"
+	sectionYourself = "\nSee docs/own-protocol.md#report-what-only-you-can-see"
 
 	ruleWriteOnPrimary rule = "Bring each write to the primary, also if it arrives at a replica." + sectionWrite
 	ruleReadOnPrimary  rule = "Bring each read to the primary, and wrap it in Read." + sectionWrite

@@ -20,13 +20,13 @@ import (
 	"github.com/skshohagmiah/clusterkit"
 )
 
-// fault is the one way in which a kv departs from docs/own-storage.md.
+// fault is the one way in which a kv departs from docs/own-protocol.md.
 type fault string
 
 const (
 	noFault fault = "none"
 
-	// The faults of the original sample, in the order of the manual.
+	// The faults of the original sample.
 	writeStaysOnReplica fault = "a write stays on a replica"
 	writesAreUnordered  fault = "writes reach the replicas in any order"
 	readsAnyNode        fault = "any node answers a read"
@@ -54,7 +54,7 @@ const (
 	pageRows = 1024
 )
 
-// kv is a replicated map that follows docs/own-storage.md, except for its fault.
+// kv is a replicated map that follows docs/own-protocol.md, except for its fault.
 type kv struct {
 	ck     *clusterkit.ClusterKit
 	client *http.Client

@@ -77,7 +77,7 @@ const (
 	// Reads and deletes still work.
 	ErrFull = tableerr.ErrFull
 	// ErrDamaged means that the call needs stored data of which no reachable replica has an intact copy.
-	// The key may exist. Other keys still work. docs/recovery.md describes the next steps.
+	// The key may exist. Other keys still work. docs/problems.md#no_intact_replica has the next steps.
 	ErrDamaged = tableerr.ErrDamaged
 	// ErrOverloaded means that the primary has shed the request, because one of its queues was full.
 	ErrOverloaded = tableerr.ErrOverloaded

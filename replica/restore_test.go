@@ -62,7 +62,7 @@ func TestImport_NeverReissuesAFencingToken(t *testing.T) {
 				l.Split(count)
 				takeLock(l)
 			}
-			end = time.Now().Add(6 * time.Second) // The manual asks for 5 s between two restores.
+			end = time.Now().Add(6 * time.Second) // Each restore advances the tokens by 5 s.
 		})
 	}
 }

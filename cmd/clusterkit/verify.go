@@ -116,9 +116,9 @@ func findingsError(findings []tableapi.Finding) error {
 	}
 	switch {
 	case open[tableapi.FindingMismatch]:
-		return errors.New(`some replicas differ without a majority: see "Replicas differ" in docs/recovery.md`)
+		return errors.New(`some replicas differ without a majority: see docs/problems.md#mismatch`)
 	case open[tableapi.FindingDiverged]:
-		return errors.New(`the replicas of a state machine differ: see docs/state-machines.md`)
+		return errors.New(`the replicas of a state machine differ: see docs/problems.md#machine_differs`)
 	case open[tableapi.FindingDamaged] || open[tableapi.FindingOutvoted]:
 		return errors.New(`found damage whose repair is not confirmed: follow it with "clusterkit status"`)
 	case len(open) > 0:

@@ -1,6 +1,6 @@
 package interop
 
-// These tests check what docs/routes-and-jobs.md says about a gRPC service.
+// These tests check what docs/grpc.md and the comment of Route say about a gRPC service.
 
 import (
 	"context"
@@ -196,7 +196,7 @@ func TestGRPC_NeedsPlainHTTP2(t *testing.T) {
 			return ck.Serve(&http.Server{Handler: ck.Route("names", roomOf, newNamingServer(ck))}, l)
 		})
 		if !strings.Contains(fmt.Sprint(err), "frame too large") {
-			t.Errorf("got %v, want the error that the manual names", err)
+			t.Errorf("got %v, want the error \"frame too large\"", err)
 		}
 	})
 }

@@ -1,6 +1,7 @@
 package pod
 
-// These tests follow the advice of docs/deployment.md for the cases that need an operator.
+// These tests follow the advice of docs/kubernetes.md, docs/problems.md and package statefulset for the cases that need
+// an operator.
 
 import (
 	"os"

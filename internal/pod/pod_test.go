@@ -117,7 +117,7 @@ func TestScaleIn_PodWithTheVolumeOfAnEarlierClusterExits(t *testing.T) {
 		s.grow(4)
 		s.awaitExit(shortGrace, s.shrink(3)...)
 
-		s.must(os.RemoveAll(s.DataDir(3))) // as the manual says
+		s.must(os.RemoveAll(s.DataDir(3)))
 		s.grow(4)
 		s.expectMembers(0, 1, 2, 3)
 	})

@@ -14,7 +14,7 @@ import (
 
 // This file has the programs "Complete Example" and "Handling Data Migration" of the original README. They are changed
 // only so that they compile, run several times in one process, and lock their map. Do not improve them: seed_test.go
-// shows that they keep their keys as they are, and docs/own-storage.md says what they can still lose.
+// shows that they keep their keys as they are, and docs/own-protocol.md says what they can still lose.
 
 type DistributedKV struct {
 	ck    *clusterkit.ClusterKit

@@ -15,7 +15,7 @@ import (
 	"github.com/skshohagmiah/clusterkit/replica"
 )
 
-// keyStore is a set of keys that follows the rules of docs/own-storage.md.
+// keyStore is a set of keys that follows the rules of docs/own-protocol.md.
 type keyStore struct {
 	ck      *clusterkit.ClusterKit
 	keys    sync.Map // the partition of each key

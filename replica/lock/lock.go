@@ -18,7 +18,7 @@
 // the holder's context ends first.
 //
 // A process can pause right after it has checked that context. Send the fencing token with each operation that the
-// lock protects, and let the receiver reject lower tokens. docs/cache-and-locks.md has the guarantees and limits.
+// lock protects, and let the receiver reject lower tokens. docs/cache-and-locks.md is a guide.
 package lock
 
 import (

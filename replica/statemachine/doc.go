@@ -31,7 +31,7 @@
 //
 // If a command fails on every replica, the machine of that partition stops, and its calls fail with ErrStopped.
 // Deploy a build that can apply the command, which loses nothing. Or run "clusterkit machine skip", which skips only
-// that command. docs/state-machines.md has the steps and the limits.
+// that command. docs/problems.md#machine_stopped has the steps, and docs/state-machines.md is a guide to the package.
 //
 // Package [github.com/skshohagmiah/clusterkit/replica/statemachine/machinetest] checks a machine in an ordinary test.
 package statemachine

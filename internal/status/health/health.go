@@ -6,8 +6,8 @@
 //
 // To add a problem, declare its kind in the public package topology, and report it from one of the checks that Of
 // lists. A fault of single replicas needs only a row in replicaFaults. Its severity decides whether someone is paged,
-// and its alert links to a section that you add to docs/alerts.md. If another problem can cause it, add the
-// evidence for that to causesOf.
+// and its alert links to a section that you add to docs/problems.md. If another problem can cause it, add the evidence
+// for that to causesOf.
 //
 // All functions are pure.
 package health

@@ -71,8 +71,8 @@ func anotherFails(duration time.Duration) func(*world) {
 	}
 }
 
-// twoMachines follows the recipe of that name in docs/deployment.md. One data node is down for a minute, and then
-// the other loses its disk. The first one returns with the only copy of the older writes.
+// twoMachines follows the recipe of that name in docs/operations.md. One data node is down for a minute, and then the
+// other loses its disk. The first one returns with the only copy of the older writes.
 func twoMachines(w *world) {
 	data := w.cluster.Running()
 	voter := w.newNodes(1)[0]

@@ -19,7 +19,7 @@ import (
 
 // This file has the actions from which events are made. Each keeps the ledger and the load up to date.
 
-// gracePeriod is the deadline of Shutdown. Kubernetes allows 30 s, and the manual says to keep 5 s in reserve.
+// gracePeriod is the deadline of Shutdown. Kubernetes allows 30 s, and a node may need 5 s after the deadline.
 const gracePeriod = 25 * time.Second
 
 // begin starts an action while calls are in flight.

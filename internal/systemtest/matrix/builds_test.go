@@ -147,8 +147,8 @@ func (w *world) expectStoppedMachine(node *clusterkit.ClusterKit) {
 }
 
 // endTrial accepts the running build as an operator does, by deleting the states that were set aside. An earlier event
-// may have left it on trial. The manual says that nothing then checks a deployment to all nodes together, nor any other
-// if the trial follows a crash. A power failure is enough, because clustertest counts each start as a new binary.
+// may have left it on trial. Nothing then checks a deployment to all nodes together, nor any other if the trial follows
+// a crash. A power failure is enough, because clustertest counts each start as a new binary.
 func (w *world) endTrial() {
 	var setAside []string
 	for _, i := range w.cluster.Running() {

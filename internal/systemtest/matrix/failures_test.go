@@ -333,7 +333,7 @@ func distantNode(w *world) {
 	w.excuseInterruptedRequests(delay) // The lease has grown since, so no later call may fail.
 	if w.feature.hasTables || w.feature.hasMachines {
 		verifyTables(w)
-		// A recordStore would abort the split, as the manual says: its writes wait more than 150 ms for that node.
+		// A recordStore would abort the split: its writes wait more than 150 ms for that node.
 		w.splitAfterMoves()
 	}
 	w.add(1)

@@ -14,8 +14,8 @@ import (
 // for it is therefore seen to overlap. It is below the 100 ms that a failover allows.
 const wrapUpTime = 50 * time.Millisecond
 
-// successorDelay is how long the manual lets the successor of a job or a lock wait after a failover without proof of
-// an exit. GET /failovers measures only until the partitions accept writes.
+// successorDelay is how long the successor of a job or a lock may wait after a failover without proof of an exit. GET
+// /failovers measures only until the partitions accept writes.
 const successorDelay = 3200 * time.Millisecond
 
 // rideThrough is the default of Failover.RideThrough, less the time that work gets to return.

@@ -169,7 +169,7 @@ func remove(w *world) {
 }
 
 // removeLastInSync stops the replicas of a partition in turn, and the last one loses its disk. The operator starts
-// the others and removes it, as docs/recovery.md says. One of them has many more writes than the other.
+// the others and removes it, as docs/problems.md#offline says. One of them has many more writes than the other.
 func removeLastInSync(w *world) {
 	replicas := w.replicasOfAPartition()
 	// A tie between replicas goes to the lowest ID, so that node gets the oldest data.

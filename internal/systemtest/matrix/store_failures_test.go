@@ -56,8 +56,8 @@ func shortWaits(f feature, size int) string {
 // probeInterval is how long a program takes to notice that its store has stopped or returned.
 const probeInterval = time.Second
 
-// setStores stops or starts stores, which their programs then report, as docs/own-storage.md says. Package
-// store does that itself.
+// setStores stops or starts stores, which their programs then report, as docs/own-protocol.md says. Package store does
+// that itself.
 func (w *world) setStores(state clusterkit.Impairment, nodes ...int) {
 	w.t.Helper()
 	w.begin("the stores of %v have the impairment %q", nodes, state)

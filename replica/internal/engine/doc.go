@@ -40,5 +40,6 @@
 // Damaged data is not such a failure.
 //
 // One mutex in the driver serializes the inputs. An event loop would give the same guarantee, but add two goroutine
-// switches to every request. docs/design.md has the decisions that users notice, with their costs.
+// switches to every request. The partitions of a node share one engine and one log, so that one disk sync serves them
+// all. The cost is that a node uses at most one core for replication.
 package engine

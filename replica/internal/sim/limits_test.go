@@ -46,7 +46,7 @@ func writeToAllPartitions(t *testing.T, o options, partitions, writesPerSegment 
 	})
 }
 
-// The writes have the largest size that docs/tables.md allows with a MinInSyncReplicas above 2.
+// The writes have the largest size that replica.NodeOptions.LogBytes allows with a MinInSyncReplicas above 2.
 func TestLargeWritesToAllPartitions_DoNotKeepTheLogsFullAfterAFailure(t *testing.T) {
 	o := threeNodes()
 	o.nodes = 9 // Seven nodes recover even without the limit for this setting in hasRoomFor.

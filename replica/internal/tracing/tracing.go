@@ -1,7 +1,7 @@
 // Package tracing records table calls as OpenTelemetry spans, and carries their context between processes.
 //
 // A trace has a span for the call, a child for each request that reaches a node, and below that a span for the
-// commit. No span contains a key or a value. docs/monitoring.md shows a trace.
+// commit. No span contains a key or a value.
 package tracing
 
 import (
