@@ -187,9 +187,8 @@ type Config struct {
 	// PartitionCount is the number of partitions, from 1 to 65,536. Admin.SplitPartitions
 	// doubles it. Default: 16.
 	PartitionCount int
-	// ReplicationFactor is the number of replicas of each partition including the primary, from
-	// 1 to 16. A cluster with fewer active nodes works, but is Degraded. Admin.Configure
-	// changes it. Default: 3.
+	// ReplicationFactor is the number of replicas of each partition, from 1 to 16: 3 means a primary and two followers.
+	// A cluster with fewer active nodes works, but is Degraded. Admin.Configure changes it. Default: 3.
 	ReplicationFactor int
 	// AllowUncleanPromotion lets an out-of-sync replica become the primary when all in-sync
 	// replicas are down or wiped, like unclean leader election in Kafka. A leaving replica is

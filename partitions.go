@@ -45,8 +45,8 @@ func (c *ClusterKit) GetPrimary(p *Partition) *Node {
 	return c.node.Ownership.Lookups().GetPrimary(p)
 }
 
-// GetReplicas returns the nodes other than the primary that must receive the partition's writes.
-// These are the active in-sync replicas and learners; p.Replicas has the state of each. The result
+// GetReplicas returns the followers that must receive the partition's writes: usually two, because the primary is one
+// of the three replicas. They are on active nodes, and include learners; p.Replicas has the state of each. The result
 // is empty until this process has registered with the leader. It omits a learner whose node reports
 // ImpairmentStoreDown, because that copy begins again when the store is back.
 //
@@ -56,8 +56,8 @@ func (c *ClusterKit) GetReplicas(p *Partition) []Node {
 	return c.node.Ownership.Lookups().GetReplicas(p)
 }
 
-// GetNodes returns the primary, if there is one, followed by the result of GetReplicas.
-// The result is shared: do not modify it.
+// GetNodes returns the nodes of the partition's replicas: the primary, if there is one, and then the followers of
+// GetReplicas. The result is shared: do not modify it.
 func (c *ClusterKit) GetNodes(p *Partition) []Node {
 	return c.node.Ownership.Lookups().GetNodes(p)
 }
@@ -72,8 +72,8 @@ func (c *ClusterKit) IsPrimary(p *Partition) bool {
 	return c.node.Ownership.Lookups().IsPrimary(p)
 }
 
-// IsReplica reports whether this node is currently an in-sync replica or a learner of the partition,
-// and not its primary. It does not allocate.
+// IsReplica reports whether this node is currently a follower of the partition, in sync or as a learner. It is false on
+// the primary. It does not allocate.
 func (c *ClusterKit) IsReplica(p *Partition) bool {
 	return c.node.Ownership.Lookups().IsReplica(p)
 }
@@ -214,8 +214,8 @@ func (c *ClusterKit) Token(p *Partition) (FencingToken, error) {
 	return FencingToken(token), err
 }
 
-// Replicate brings a change to the other replicas of the token's partition. Call it in the function of
-// [ClusterKit.Write], after this node has stored the change, and return its error.
+// Replicate brings a change to the followers of the token's partition. Call it in the function of [ClusterKit.Write],
+// after this node has stored the change, and return its error.
 //
 // It calls send concurrently for each node of GetReplicas. Send returns nil once that node has stored
 // the change. Replicate marks a node out of sync if send fails or panics, or if the node is lastingly

@@ -80,8 +80,8 @@ const (
 	ImpairmentStoreDown = topology.ImpairmentStoreDown
 )
 
-// Partition is one part of the key space and its assignment to nodes. It is immutable and shared:
-// do not modify it.
+// Partition is one part of the key space. By default it has three replicas: a primary and two followers. It is
+// immutable and shared: do not modify it.
 //
 // Fields:
 //   - ID string: "partition-" followed by Index.
@@ -89,7 +89,7 @@ const (
 //   - Epoch uint64: the fencing token. It increases when the primary changes or restarts, and with each restore.
 //     It is 0 until the first assignment, and then starts at the Unix time of the bootstrap in microseconds.
 //   - Primary string: the ID of the primary, or "" if there is none.
-//   - Replicas []Replica: all replicas including the primary, sorted by node ID.
+//   - Replicas []Replica: the primary and the followers, sorted by node ID.
 //   - Move *Move: the move in progress, or nil.
 //   - Losses uint64: how often the partition has resumed with possible data loss.
 //   - Version uint64: the Raft index of the partition's last change.

@@ -18,7 +18,7 @@ const (
 	sectionCopy     = "\nSee docs/own-protocol.md#copy-a-partition"
 	sectionYourself = "\nSee docs/own-protocol.md#report-what-only-you-can-see"
 
-	ruleWriteOnPrimary rule = "Bring each write to the primary, also if it arrives at a replica." + sectionWrite
+	ruleWriteOnPrimary rule = "Bring each write to the primary, also if it arrives at a follower." + sectionWrite
 	ruleReadOnPrimary  rule = "Bring each read to the primary, and wrap it in Read." + sectionWrite
 	ruleOrder          rule = "Give each value a version, and let only a newer version replace it." + sectionWrite
 	ruleAcknowledge    rule = "Acknowledge a write only if each replica has it or is out: " +

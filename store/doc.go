@@ -2,7 +2,7 @@
 // database of its own. You implement the four methods of [Backend], and the package orders the changes, sends them to
 // the other replicas, and copies partitions. docs/own-storage.md shows a whole store.
 //
-// Suppose that node-2 is the primary of the key "color", with replicas on node-1 and node-3:
+// Suppose that node-2 is the primary of the key "color", with followers on node-1 and node-3:
 //
 //  1. A route brings a request to node-2, whose handler calls [Store.Write].
 //  2. Node-2 passes the change to Apply, together with the others that are waiting.

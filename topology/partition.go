@@ -15,7 +15,7 @@ type Partition struct {
 	// Primary is the ID of the primary's node, or "" while the partition is offline or unplaced. The primary is
 	// always an in-sync replica on an active node.
 	Primary string
-	// Replicas includes the primary and is sorted by node ID.
+	// Replicas has the primary and the followers, sorted by node ID.
 	Replicas []Replica
 	// Move is the move in progress, or nil. A partition has at most one move at a time.
 	Move *Move

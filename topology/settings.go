@@ -22,8 +22,8 @@ type Config struct {
 	ClusterName string
 	// PartitionCount is the number of partitions, from 1 to 65,536. The default is 16.
 	PartitionCount int
-	// ReplicationFactor is the desired number of replicas of each partition, from 1 to 16. The default is 3.
-	// A cluster with fewer active nodes keeps working and reports itself as degraded.
+	// ReplicationFactor is the desired number of replicas of each partition, from 1 to 16. The default is 3: a primary
+	// and two followers. A cluster with fewer active nodes keeps working and reports itself as degraded.
 	ReplicationFactor int
 	// AllowUncleanPromotion lets an out-of-sync replica become the primary when every in-sync replica is down or
 	// has lost its disk. It corresponds to Kafka's unclean leader election, and can lose acknowledged writes.

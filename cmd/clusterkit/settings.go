@@ -23,7 +23,7 @@ type settingsCmd struct {
 	MaxVoters     int           `placeholder:"5" help:"Maximum number of Raft voters. Must be odd."`
 	BalanceBy     string        `placeholder:"load" help:"What to even out when primary roles move: load or count."`
 
-	ReplicationFactor int `placeholder:"3" help:"Number of replicas per partition. The cluster adds or removes replicas to match."`
+	ReplicationFactor int `placeholder:"3" help:"Number of replicas per partition, including the primary. The cluster adds or removes replicas to match."`
 	MinInSyncReplicas int `placeholder:"2" help:"Number of in-sync replicas that a partition needs to accept writes. -1 restores the default."`
 }
 

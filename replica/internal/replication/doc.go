@@ -1,7 +1,7 @@
 // Package replication keeps the replicas of all partitions on one node equal to those on the other nodes. It is one
 // half of package engine, and knows nothing of requests or tables. It is pure, and not safe for concurrent use.
 //
-// Suppose node-1 is the primary of a partition with replicas on node-2 and node-3, and its log ends at entry 899:
+// Suppose node-1 is the primary of a partition with followers on node-2 and node-3, and its log ends at entry 899:
 //
 //  1. The [Listener] calls [Primary.Propose]. Entry 900 is now in memory.
 //  2. The driver takes it twice: for the log on disk ([Node.NextLogBatch]), and for a packet to each follower
