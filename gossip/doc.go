@@ -26,7 +26,8 @@
 //
 // A crash link is an idle TCP connection between two nodes. When a process exits, its kernel closes the
 // connection, and the other node (the witness) reads EOF. The leader treats a confirmed crash as proof
-// that the process is gone, and fails the node over without waiting for its lease to expire.
+// that the process is gone, and fails the node over without waiting for its lease to expire. That covers every crash on
+// a host that stays up, at the cost of trusting TCP.
 //
 // Invariant: an incarnation is marked as crashed only if its process has exited, or is shutting down
 // and has released its lease. These rules maintain it:

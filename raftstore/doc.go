@@ -13,6 +13,10 @@
 // The package itself runs hashicorp/raft, with cluster bootstrap, elections and voter selection. It never runs user
 // code and never assigns partitions.
 //
+// Raft carries only the topology. A group for each partition would dictate how a program stores its data, and one group
+// for all data would send every write through one node. The cost is that all partitions depend on one quorum, and that
+// the leader's work grows with the cluster.
+//
 // # Subpackages
 //
 // None of them is public API. A command such as "drain node-2" passes through them in this order:

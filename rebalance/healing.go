@@ -9,9 +9,10 @@ import (
 
 // When healing starts
 //
-// A node that is down has a minute to return, because catching up is cheaper than a copy. That gains nothing if the
-// node must copy all its partitions again anyway. Unless the user has set HealAfter, the planner starts to replace
-// such a node 2 s after its failure. Everything else still waits for the minute.
+// A node that is down has a minute to return, because catching up is cheaper than a copy. The cost is a minute with one
+// replica less. The wait gains nothing if the node must copy all its partitions again anyway. Unless the user has set
+// HealAfter, the planner starts to replace such a node 2 s after its failure. Everything else still waits for the
+// minute.
 //
 // Suppose that such a node crashes every 20 s. Its replicas would move away and back forever. After its third crash
 // they therefore only move away: healing starts immediately, continues when the node returns, and the node gets no new

@@ -7,8 +7,11 @@
 // partition 3. After a split to 32 it selects partition 19, which is 3 + 16. Every key of partition 3
 // ends up in 3 or 19, so the nodes that hold partition 3 can split it without any other data.
 //
-// The mapping is a contract with clients in other languages and never changes. [Hash] describes the
-// supported hash functions. The file testdata/vectors.json has test vectors for such clients.
+// A hash spreads any set of keys evenly. The cost is that a scan asks every partition, and that a transaction covers
+// only keys with the same hash tag.
+//
+// The mapping is a contract with clients in other languages and never changes. [Hash] describes the supported hash
+// functions. The file testdata/vectors.json has test vectors for such clients.
 //
 // All functions are pure and safe for concurrent use.
 //

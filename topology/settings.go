@@ -35,8 +35,8 @@ type Config struct {
 }
 
 // Settings control healing, copying, balancing, Raft voters and the replication factor. They are stored in the
-// topology, so they do not depend on which node is the leader. In a request to change them, a zero field keeps its
-// value.
+// topology, so they do not depend on which node is the leader. Changing a node's Config later therefore has no effect
+// on them. In a request to change them, a zero field keeps its value.
 type Settings struct {
 	// HealAfter is how long a node or its store can be down, or its copies can fail, before its replicas are
 	// reassigned to other nodes. The default is 60 s. A negative value disables healing.

@@ -13,7 +13,9 @@
 //	504 ms  The leader reports the lease as ended, and may give the partitions to other nodes.
 //
 // The two nodes never compare their clocks, and node-3 needs no message to stop. The 105 ms between the last two steps
-// allow for a clock that runs slowly, and for an action that began just before the lease ended.
+// allow for a clock that runs slowly, and for an action that began just before the lease ended. A plain timeout cannot
+// tell a dead node from a slow one, and would leave two primaries. The lease costs trust in the rates of the clocks,
+// and replaces a node that has only stalled.
 //
 // # Terms
 //
@@ -115,7 +117,8 @@
 // Such a gap only delays new requests, but it would destroy running work: jobs, locks and streams. That
 // work therefore continues until R after the end of the holder's last lease, where R is
 // Config.RideThrough (expiry.go). A renewal for the same registration proves that no failover has
-// happened in between.
+// happened in between. A longer lease would be simpler, but would slow the failover of every request. The cost of R is
+// that a silent node's jobs resume late, and that its handlers can overlap with those of the new owner.
 //
 // A short lease also has gaps without an election, whenever a round is a few milliseconds late. Whatever R is, work
 // therefore continues for topology.GapTolerance after the last renewal, and the node reports no loss of its quorum

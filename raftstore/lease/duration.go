@@ -60,7 +60,8 @@ func inProportion(wait, lease time.Duration) time.Duration { return wait * lease
 func startingGrace(lease time.Duration) time.Duration { return inProportion(gracePeriod, lease) }
 
 // durationTuner adapts the lease duration to response times, so that distance, CPU load and packet loss
-// do not cause failovers. It does no I/O and reads no clock.
+// do not cause failovers. A node that really fails during a burst is therefore replaced later. The tuner does no I/O
+// and reads no clock.
 //
 // Suppose that the base is 20 ms, and that a burst delays a response by 14 ms. The duration grows to 45 ms
 // immediately, and returns to 20 ms 200 ms after the burst. If such bursts came every 3 s, each would meet the

@@ -13,6 +13,11 @@
 // The engine thus orders, replicates, repairs and elects, and this package has no protocol for any of that. It adds
 // what the engine cannot know: how far each replica's own directory has come.
 //
+// The log holds commands, because ClusterKit cannot see their effects inside the application's storage. If the primary
+// sent each changed row instead, nothing would keep two rows consistent with each other. The cost is that Apply must be
+// deterministic. Replicas compare their results, but an operator resolves a difference, because halfway through a
+// rollout the majority may run the faulty build.
+//
 // # The invariant
 //
 // Every in-sync replica can rebuild the state from its own directory and its own log. The applier makes its state

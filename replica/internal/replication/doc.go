@@ -11,6 +11,10 @@
 //  4. The driver applies it to storage ([Node.NextStorageBatch]), and the listener hears EntriesApplied. The followers
 //     learn of the commit from a later message, and apply it with their next batch.
 //
+// Tables thus replicate as Kafka does. No write is lost while one in-sync replica survives, and the primary reads under
+// its lease, without asking another node. The cost is that one slow follower delays every write, where a majority vote
+// would ignore it. Package lag therefore removes it from the in-sync set, which takes one Raft commit.
+//
 // The topology says who the primary is and which replicas are in-sync. [Node.SetTopology] creates, splits and deletes
 // the local replicas to match it. Every input ends in [Partition.ScheduleWork], which derives the next steps from the
 // state. A repeated or needless call therefore does no harm.

@@ -11,6 +11,11 @@
 //
 // primary.go describes this pipeline. listener.go has everything that replication reports to this package.
 //
+// An entry holds the effect of a write, such as "put these bytes", and not its request. Followers therefore decide
+// nothing and run no code of the program, so two builds cannot read one log differently. A log of requests would lose
+// writes when a new build replays them under new rules. The cost is that a small change to a large value logs the whole
+// value.
+//
 // # Overviews
 //
 // Each mechanism has one overview next to its code:
