@@ -92,8 +92,7 @@ func (c *ClusterKit) Run(ctx context.Context, server *http.Server, options ...Wo
 // keeps trying in the background; use WaitReady to wait for it.
 //
 // If the files of its tables are damaged, Start first waits up to 30 seconds for the cluster to confirm
-// that other nodes have the data. The node then copies it again. Otherwise Start fails; see "Tables cannot be opened"
-// in docs/problems.md.
+// that other nodes have the data. The node then copies it again. Otherwise Start fails; see docs/problems.md.
 //
 // An error means that the node cannot run, and Start has released its resources. Typical causes are
 // an address in use, a DataDir that belongs to another node, ErrRefused and ErrLeft. A second call
@@ -150,7 +149,8 @@ func (c *ClusterKit) Stop() error {
 // Shutdown stops the node like Stop, but lets the handover last until ctx is done. Each primary role
 // moves only after its OnTransition hooks and its writes have finished, however long they take. The
 // partition accepts no writes during that time. The node keeps the roles that no remaining node can
-// take, as when the whole cluster stops, and it stops waiting three seconds after it loses the quorum.
+// take, as when the whole cluster stops, and it stops waiting three seconds after it loses the quorum. With
+// StorageVolatile, it may then return nil although data is lost.
 //
 // Jobs and the requests of Route, Mount and Serve get the same time, unless [WithGracePeriod]
 // gives them less. The node keeps its lease until they have ended. It cancels the remaining requests
@@ -212,14 +212,13 @@ func (c *ClusterKit) Leave(ctx context.Context) error {
 // primary roles to in-sync replicas that are not impaired, even while rebalancing is paused. It keeps
 // a role that no such replica can take. It keeps its replicas, but gets no new ones while its disk
 // is full. If a stuck disk also blocks the node's Raft log, the node loses its lease instead, and
-// the cluster marks it as down. A node with ImpairmentStoreDown wins no failover.
+// the cluster marks it as down. A node with ImpairmentStoreDown wins no failover. Do not report a full store as down,
+// because it can still serve reads and deletes.
 //
 // The report lasts until the next report or until this process exits. Repeating it has no effect.
-// The roles return 1 s after a recovery, or up to 64 s after it if the node keeps relapsing.
-// ReportImpairment returns when the report is committed, and does not wait for the roles to move.
-// Concurrent reports commit in any order, so make them from one goroutine.
-// Retry after an error: ErrNotReady and ErrConflict mean that the node has not registered yet.
-// See Admin for the other errors.
+// The roles return after a recovery. ReportImpairment returns when the report is committed, and does not wait for the
+// roles to move. Concurrent reports commit in any order, so make them from one goroutine. Retry after an error:
+// ErrNotReady and ErrConflict mean that the node has not registered yet. See Admin for the other errors.
 func (c *ClusterKit) ReportImpairment(ctx context.Context, impairment Impairment) error {
 	return c.node.ReportImpairment(ctx, impairment)
 }
@@ -245,7 +244,7 @@ func (c *ClusterKit) ReportDataLoss(ctx context.Context) error {
 
 // Health returns the health of the cluster according to this node's latest topology. On a node that
 // cannot reach a quorum, the status is Critical, with a topology.ProblemNoQuorum. Health does not block, and the caller
-// owns the result.
+// owns the result. It is no readiness probe: a rollout that adds a route is Degraded until it ends.
 func (c *ClusterKit) Health() Health {
 	return c.node.Health()
 }

@@ -44,7 +44,8 @@ func (c *ClusterKit) OnPartitionChange(f func(partitionID string, copyFrom *Node
 //
 // During RoleRevoked the partition serves nothing, so save to tables in [ClusterKit.RunOnPrimary]. A call
 // with the hook's context fails immediately with ErrInvalid if its partition waits for the hook. If the
-// hook's error contains that one and wraps no other, Health reports it, and the move continues.
+// hook's error contains that one and wraps no other, Health reports it, and the move continues, so demote a store
+// first. If the hooks of two nodes call each other's partitions, the move may never finish.
 //
 // A primary that is cut off gets RoleRevoked when its jobs end (see Failover.RideThrough), unless it
 // may serve without a quorum. It gets another transition when it reaches the cluster again. A node
@@ -60,7 +61,7 @@ func (c *ClusterKit) OnPartitionChange(f func(partitionID string, copyFrom *Node
 //
 // Register the hook before Start. You may register several OnTransition and OnPartitionChange
 // hooks. A replica becomes in-sync when all of them have succeeded. Like OnPartitionChange, the hook
-// excludes StorageNone.
+// excludes StorageNone. To remove your last hook, keep an empty one, or stop all nodes.
 func (c *ClusterKit) OnTransition(f func(ctx context.Context, t Transition) error) {
 	c.node.OnTransition(func(ctx context.Context, t hooks.Transition) error { return f(ctx, Transition(t)) })
 }
@@ -88,7 +89,7 @@ func (c *ClusterKit) OnSplit(f func(ctx context.Context, s Split) error) {
 // cannot roll the data back. Without this function, the first in-sync replica that returns wins.
 // A replica whose hook has begun a copy and has not finished it wins only if no complete one runs.
 // One disk cannot show that it is older, so the election needs Settings.MinInSyncReplicas replicas, which is
-// usually two. It then waits 2 s for those that are still down, and 30 s for the function.
+// usually two. It waits up to 30 s for the function.
 //
 // A node calls the function for each of its replicas whose partition has no primary, or has elected
 // one while the node was down. With Options.StoreUsesWrite, it also does so while a partition refuses

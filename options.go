@@ -44,13 +44,13 @@ type Options struct {
 	JoinAddr string
 	// Bootstrap creates a new cluster, unless DataDir already holds one. Set it on exactly one node.
 	// If that node loses its DataDir, it needs JoinAddr instead. It refuses to bootstrap while its
-	// old cluster can reach it, even if it has left that cluster. Default: true if NodeID is
-	// "node-1" and neither JoinAddr nor InitialMembers is set.
+	// old cluster can reach it, even if it has left that cluster. With a new address, ID or secret it can create a
+	// second one. Default: true if NodeID is "node-1" and neither JoinAddr nor InitialMembers is set.
 	Bootstrap bool
 	// InitialMembers lets all nodes start with the same configuration, as under an orchestrator.
 	// It lists each initial node as "NodeID=host:port" with its HTTP address, and must be the same
 	// on all nodes. The node with the lowest ID bootstraps the cluster once it has reached
-	// BootstrapExpect of them and none belongs to a cluster. The others join it.
+	// BootstrapExpect of them and none belongs to a cluster. The others join it, and so do nodes that you add later.
 	InitialMembers []string
 	// SequentialStart suits an orchestrator that waits until a node is ready before it starts the next
 	// one, or before it publishes the node's DNS name. A starting node then reports ready while it
@@ -66,8 +66,9 @@ type Options struct {
 	// the cluster of any of them. If none has a cluster, they choose one node to bootstrap it. Use the
 	// same value on all nodes, and more than half of the number that you start: 3 suits three to five
 	// nodes. Two groups of this size that cannot find each other form two clusters, which
-	// fewer than twice as many processes never do. No node is ready or a primary until this many
-	// nodes have reached the new cluster. Default: 0, so the node only joins.
+	// fewer than twice as many processes never do, so remove the option before you grow that far. No node is ready or a
+	// primary until this many nodes have reached the new cluster. If the others form it without a bootstrap node that
+	// is cut off, that one stops with ErrRefused: wipe its DataDir. Default: 0, so the node only joins.
 	//
 	// With InitialMembers, it must be a majority of them. Default: the smallest majority.
 	BootstrapExpect int
@@ -341,9 +342,10 @@ type Security struct {
 	// between nodes. Any host that can reach the node then controls the cluster. If neither AuthToken
 	// nor Authorize is set, the HTTP API also accepts operations from any client.
 	//
-	// With Secret or TLS too, the node accepts nodes and clients with and without them. This lets a
-	// running cluster enable TLS by rolling restarts. Insecure must be the same on all nodes.
-	// The node logs a warning at each start and sets the metric clusterkit_insecure to 1.
+	// With Secret or TLS too, the node accepts nodes and clients with and without them. To secure a running cluster,
+	// restart each node with both, give the clients their credentials, and restart each without Insecure. No node can
+	// join while only some have the secret. Nodes on loopback that had neither must all stop together instead. Insecure
+	// must be the same on all nodes. The node warns at each start, and sets the metric clusterkit_insecure to 1.
 	Insecure bool
 
 	// AuthToken is an operators' token of your own. HTTP operations send it as "Authorization: Bearer TOKEN".
@@ -376,8 +378,9 @@ type Security struct {
 	AuthReads bool
 	// Roles give tokens and client certificates a part of the data, without the rights of an operator.
 	// They must be the same on all nodes. If there is any role, a client certificate that names no role
-	// has the role "client", and is denied unless that role is defined. Default: none, which lets every
-	// client certificate read and write all data.
+	// has the role "client", and is denied unless that role is defined. While you introduce roles, let that role write
+	// the table "*" and open the streams "*". Default: none, which lets every client certificate read and write all
+	// data.
 	Roles []ClientRole
 	// ClientLimits bound what one client holds on this node, unless its role has other limits.
 	// Default: 4,096 connections, 250,000 watches and 256 MiB.
@@ -393,15 +396,20 @@ type Security struct {
 
 // TLS configures TLS 1.3. With Security.Secret, set only HTTP.
 //
-// The other fields replace the secret with your own authority, which can give each node a separate identity. Both ends
-// of a connection between nodes present a certificate from a trusted CA with the name node.<Domain>. One with names of
-// the form <NodeID>.node.<Domain> is valid only for those nodes. "clusterkit cert" creates the files.
+// The other fields replace the secret with your own authority, which can give each node a separate identity.
+// "clusterkit cert" creates the files. Addresses change, so nodes check these DNS names instead of a host name:
+//
+//	node.<Domain>           a node; the certificate must allow server and client authentication
+//	<NodeID>.node.<Domain>  in addition, limits the certificate to that node
+//	client.<Domain>         a client of the HTTP API
+//	<role>.client.<Domain>  without any other of these names, a client with that role
+//	operator.<Domain>       an operator
 //
 // Either all nodes of a cluster use TLS or none does, except during the rolling restarts that
-// enable or disable it; see Security.Insecure.
+// enable or disable it; see Security.Insecure. To switch between files and a secret, stop all nodes.
 //
 // The node reloads the files when they change, and new connections use the new contents.
-// If they are unusable, the node logs the error and keeps the previous certificates.
+// If they are unusable, the node logs the error and keeps the old certificates. In a container, mount their directory.
 type TLS struct {
 	// CA is the path of a PEM file with the trusted CA certificates. Required without a secret.
 	CA string

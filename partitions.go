@@ -46,8 +46,8 @@ func (c *ClusterKit) GetPrimary(p *Partition) *Node {
 }
 
 // GetReplicas returns the followers that must receive the partition's writes: usually two, because the primary is one
-// of the three replicas. They are on active nodes, and include learners; p.Replicas has the state of each. The result
-// is empty until this process has registered with the leader. It omits a learner whose node reports
+// of the three replicas. They are on active nodes, and in sync or learners; p.Replicas has the state of each. The
+// result is empty until this process has registered with the leader. It omits a learner whose node reports
 // ImpairmentStoreDown, because that copy begins again when the store is back.
 //
 // The result is shared: do not modify it. GetReplicas allocates at most once for each partition

@@ -176,8 +176,7 @@ type NodeIntent = topology.NodeIntent
 //   - CopyTimeout time.Duration: how long copying one partition may take. Default: 2 h.
 //   - NodeCopies int: how many partitions one node may receive, and send, concurrently.
 //     Default: 2, and more while each transfer takes less than a second.
-//   - ClusterCopies int: the percentage of partitions that may be copied concurrently; all by default.
-//     Default: 10, and more while transfers are fast.
+//   - ClusterCopies int: the percentage of partitions that may be copied concurrently. Default: 100.
 //   - MaxVoters int: the maximum number of Raft voters; odd and at most 9. Default: 5.
 //   - ReplicationFactor int: a new value for Config.ReplicationFactor.
 //   - MinInSyncReplicas int: the in-sync replicas, including the primary, that a partition needs to

@@ -47,7 +47,7 @@ func (c *ClusterKit) Mount(handler http.Handler, options ...WorkloadOption) {
 // Request.Pattern names. Its context has the deadline, the OpenTelemetry span context and baggage, and the role
 // from [ClusterKit.Authenticate]. Request.TLS and all other path and context values are hidden, even if the
 // request is not forwarded. So put routers and middleware that use such values inside the route. Do the same with
-// middleware that replaces the body or parses a multipart form.
+// middleware that replaces the body, parses a multipart form, or recovers from panics.
 //
 // The handler can flush and hijack. Informational responses are dropped, and [http.ResponseController] returns
 // http.ErrNotSupported for deadlines, and for full duplex on HTTP/1. Send early hints and set deadlines in
@@ -74,9 +74,10 @@ func (c *ClusterKit) Mount(handler http.Handler, options ...WorkloadOption) {
 // and a WebSocket with the close code 1001. An event stream ends. The client of any other response gets a read
 // error, and the route then panics with http.ErrAbortHandler.
 //
-// The handler may be a *grpc.Server. Stop the node before you call its GracefulStop, which discards the replies of the
-// calls in flight. A client's retry policy retries the route's Unavailable, but never the handler's own errors.
-// It may also retry a call whose connection broke, although that call may have run.
+// The handler may be a *grpc.Server; see docs/grpc.md. The ReadTimeout and WriteTimeout of your http.Server then limit
+// streams, and grpc.SetSendCompressor fails. Stop the node before you call GracefulStop, which discards the replies of
+// the calls in flight. A client's retry policy retries the route's Unavailable, but never the handler's own errors. It
+// may also retry a call whose connection broke, although that call may have run.
 //
 // A route that is never idle, and calls itself within one partition in every request, cannot finish its requests for a
 // move. Give the inner calls their own route.
@@ -188,10 +189,12 @@ func WithHashTags() WorkloadOption {
 //
 // A request continues undisturbed during the period, and is canceled afterwards. Set a long period for reports or
 // uploads that take more than 30 s. Set a short one for long polls, because new requests for the partition may have to
-// wait as long. A move that only balances the cluster waits for up to twice the period.
+// wait as long, and let a canceled poll respond with status 204, or its client gets 502. A move that only balances the
+// cluster waits for up to twice the period.
 //
 // A canceled handler of a route has one second to return before the next owner starts. If this option sets a longer
-// period, the handler gets that period again instead, within the time of a stop. New requests for the partition wait.
+// period, the handler gets that period again instead, within the time of a stop. New requests for the partition wait,
+// so it must not call a route there.
 //
 // A job is canceled first, and has the period to return. Afterwards its successor starts regardless.
 //

@@ -25,7 +25,8 @@ const (
 )
 
 var (
-	// ErrNotFound is for a loader to return or wrap if the key does not exist. Like all errors, it is not cached.
+	// ErrNotFound is for a loader to return or wrap if the key does not exist. Like all errors, it is not cached. To
+	// cache an absence, return a value that says so, such as a nil pointer.
 	ErrNotFound = errors.New("the key does not exist")
 	// ErrPanic means that the loader panicked or called runtime.Goexit. The node that ran it logs the stack.
 	ErrPanic = errors.New("the loader panicked")
@@ -81,6 +82,9 @@ type Cache[V any] struct {
 
 // New declares a cache on a node. Call it on every node, before Start. The cache stops with the node.
 // The name has 1 to 40 characters from A-Z a-z 0-9 . _ -. V is any type that a table can store; see package replica.
+//
+// To add a cache to a running cluster, deploy its declaration before the code that uses it. A new build may change V:
+// the owner keeps one entry for each type, and Invalidate removes them all.
 //
 // The function load reads a value from the data source. It runs concurrently, and on any node, so it must not depend
 // on the values in the caller's context. It should return when its context is done. It may call Get of any cache

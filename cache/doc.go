@@ -12,5 +12,8 @@
 // there is no owner or no quorum, the caller's node runs the loader and caches nothing. In all cases, Options.MaxLoads
 // limits the loads of each node.
 //
+// Only nodes can use a cache, and one node serves all requests for a key, however popular it is. A value of 8 MiB or
+// more does not cross the network, so other nodes load it every time. A split of the partitions empties the cache.
+//
 // The names of a cache's metrics start with clusterkit_cache_. docs/cache-and-locks.md is a guide.
 package cache

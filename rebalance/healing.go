@@ -9,8 +9,8 @@ import (
 
 // When healing starts
 //
-// A node that is down has a minute to return, because catching up is cheaper than a copy. The cost is a minute with one
-// replica less. The wait gains nothing if the node must copy all its partitions again anyway. Unless the user has set
+// A node that is down has a minute to return, because catching up is cheaper than a copy. Until then its partitions
+// lack a replica. The wait gains nothing if the node must copy all its partitions again anyway. Unless the user has set
 // HealAfter, the planner starts to replace such a node 2 s after its failure. Everything else still waits for the
 // minute.
 //

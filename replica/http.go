@@ -12,8 +12,9 @@ import (
 //
 // GET returns the value, with its revision as the ETag. PUT and DELETE honor If-Match, If-None-Match and
 // Idempotency-Key. A PUT works like Update: it keeps the key's TTL setting and the fields that V lacks, and it
-// refuses to erase data that GET does not show. The empty path lists, watches or deletes the keys with a prefix.
-// Status 504 means that the outcome is unknown, and any other error means that the request had no effect.
+// refuses to erase data that GET does not show. A field of V that the body omits becomes zero. The empty path lists,
+// watches or deletes the keys with a prefix. Status 504 means that the outcome is unknown, and any other error means
+// that the request had no effect.
 //
 // testdata/curl.txt shows each request. The parameters and error codes are those of /tables/{table}/keys in
 // http/openapi.yaml, except that the key is the path, and that an error is a plain {"code", "message"}. Percent-encode

@@ -88,6 +88,9 @@ type NodeOptions struct {
 	CacheBytes int64
 	// LogBytes is the size of the replication log on disk, from 32 MiB to 2 GiB. It applies when the log
 	// is created. A larger log allows more writes in flight and slows down a restart. Default: 64 MiB.
+	//
+	// With a MinInSyncReplicas above 2, keep each write below LogBytes / (6 × nodes). If a node fails during a burst of
+	// larger ones, writes can stay blocked until you lower the minimum.
 	LogBytes int64
 	// ReserveBytes is disk space that the node holds back and releases when the disk is full, so that it can
 	// still store deletes and compact its files. A negative value means none. Default: 56 MiB.
@@ -128,6 +131,11 @@ type NodeOptions struct {
 // Configure sets the options that all tables of a node share. Call it before Start. The node then serves the
 // cluster's tables even if it declares none, so call it only in a program that uses tables.
 // The error is ErrInvalid, which also makes Start fail, or clusterkit.ErrStarted.
+//
+// Keep the call when you remove the program's last table or state machine, because a cluster that has tables refuses an
+// owner without them. To remove all tables with their data instead, stop all nodes, and delete replica and
+// stores/replica in each DataDir. The cluster still remembers their types until you drop them through a node that calls
+// Configure.
 func Configure(node *clusterkit.ClusterKit, options NodeOptions) error {
 	s, err := service.Attach(tablehost.Of(node))
 	if err != nil {

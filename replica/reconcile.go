@@ -25,7 +25,8 @@ import (
 //
 // So f sees every value at least once unless a newer one replaces it first, and f must be idempotent. It is
 // not called for a deleted or expired key. To undo something, record that in the value, and delete the key
-// when the work is done.
+// when the work is done. Reading the values that change slows a busy table, so keep rare work, such as timers, in a
+// table of its own.
 //
 // A node makes one call at a time per key, and up to 64 per table. Blocked calls delay nothing but the other
 // keys of the table, and those only at that limit. Stop waits up to 5 s for the running calls.
@@ -40,13 +41,13 @@ import (
 // ctx then fails with [ErrFenced]. A write in flight may have succeeded, and fails with [ErrUnknown] instead.
 //
 // A paused or disconnected node notices the loss late, so its call may overlap with one on the new primary.
-// Therefore each write with ctx, or with a context derived from it, carries the partition's epoch. The
-// primary that receives the write refuses it with ErrFenced if it knows of a later epoch. It knows that
-// at the latest when it handles a request from a node or client that does. This guarantees that a write of
-// an old call never follows a write that a newer call has made to the same partition, and that the
-// reconciled key's own partition accepts none under a new primary. Another partition may accept one
-// until the change reaches its primary. The tables of another cluster and effects outside of tables are not
-// fenced: pass them Entry.Revision or KeyState.Seq.
+// A planned move does not wait for the old call either. Therefore each write with ctx, or with a context derived from
+// it, carries the partition's epoch. The primary that receives the write refuses it with ErrFenced if it knows of a
+// later epoch. It knows that at the latest when it handles a request from a node or client that does. This guarantees
+// that a write of an old call never follows a write that a newer call has made to the same partition, and that the
+// reconciled key's own partition accepts none under a new primary. Another partition may accept one until the change
+// reaches its primary. The tables of another cluster and effects outside of tables are not fenced: pass them
+// Entry.Revision or KeyState.Seq.
 //
 // # Values that crash the process
 //

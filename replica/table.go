@@ -39,7 +39,8 @@ type Entry[V any] struct {
 	Key   string
 	Value V
 	// Revision identifies the write that produced the value. The revisions of a key only increase, even
-	// after a delete, a loss of data or a restore. They can therefore serve as fencing tokens.
+	// after a delete, a loss of data or a restore. They can therefore serve as fencing tokens. After a restore, that
+	// needs a correct wall clock.
 	Revision uint64
 	// TTL is the time until the key expires, or 0 if it does not.
 	TTL time.Duration

@@ -38,6 +38,9 @@ import (
 // wants it again or wants no pod, and 40 s before its grace period ends. Partitions may then be offline until you scale
 // up again. With the default ShutdownTimeout, a pod that is not leaving returns within 50 s.
 //
+// Pods restart if you scale up while they leave, which can fail requests, so keep an autoscaler's stabilization window.
+// An explicit MinInSyncReplicas of 2 keeps the second pod from leaving.
+//
 // If the StatefulSet grows again, a new pod gets the volume of a node that has left. Its node joins, and copies all its
 // replicas again. A container that restarts within the old pod does not: Run returns ErrLeft, so that an operator's
 // "clusterkit leave" lasts until the pod is deleted.

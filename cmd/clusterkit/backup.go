@@ -24,7 +24,9 @@ func (*backupCmd) Help() string {
 		"across all tables, so it holds whole transactions. Different partitions are from different moments. " +
 		"It also has a snapshot of each state machine in each partition, with every command from before the backup. " +
 		"If a machine cannot take one, the backup has everything else, and the command exits with status 3. " +
-		"Data in your own store is not included. " +
+		"Data in your own store is not included.\n\n" +
+		"The backup fails without a quorum, while a partition is offline, or if a restore finishes during it. " +
+		"Ask a node that owns partitions. Each node needs room for two copies of one partition's state machine. " +
 		`See also "clusterkit verify-backup" and "clusterkit restore".`
 }
 

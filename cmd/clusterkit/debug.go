@@ -38,7 +38,12 @@ file paths, and the names of nodes, tables, routes, jobs and functions.
 
 The command finds the other nodes in the topology. It sends them the token only if --addr is in the topology too,
 because behind a tunnel or a proxy their addresses may belong to other servers. For the same reason, it sends none to a
-member that is down. List such nodes in --nodes if you trust their addresses.
+member that is down. List such nodes in --nodes if you trust their addresses. Also list them if the node at --addr has
+restarted without a quorum. Do not use a load balancer, whose responses come from different nodes. In a cluster without
+a token, run the command on each machine, because other nodes withhold their options and goroutines.
+
+To rule out an optimization as the cause of a fault on Linux, start a node with CLUSTERKIT_RAW_TCP=off or
+CLUSTERKIT_GROUP_COMMIT=off. Neither changes a guarantee or a format.
 
 Example:
 

@@ -22,7 +22,7 @@ type inspectCmd struct {
 func (*inspectCmd) Help() string {
 	return `Reads the node identity, the Raft log and the snapshots, and verifies every checksum. It changes nothing. The node must be stopped.
 
-To choose which node to recover after a loss of quorum, inspect every survivor. Choose the node whose last entry has the highest term. If the terms are equal, choose the highest index. Nodes with the same term and index have the same log.
+To choose which node to recover after a loss of quorum, inspect every survivor. Choose the node whose last entry has the highest term. If the terms are equal, choose the highest index. Nodes with the same term and index have the same log. If a log fails a checksum, take the next node.
 
 Example:
 

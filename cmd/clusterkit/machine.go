@@ -25,7 +25,9 @@ type machineUpgradeCmd struct {
 // Help implements kong.HelpProvider.
 func (*machineUpgradeCmd) Help() string {
 	return "Older builds then refuse the state, so make a backup first. Each partition serves no calls until its " +
-		`primary has run Migrate. The command does not wait for that, and "clusterkit table describe" shows it.`
+		`primary has run Migrate. The command does not wait for that, and "clusterkit table describe" shows it. ` +
+		"To undo an upgrade, stop all nodes, start the old build, and restore the backup with --overwrite. " +
+		"That loses the commands since the backup."
 }
 
 // Run raises the version.
@@ -62,7 +64,8 @@ type machineRepairCmd struct {
 // Help implements kong.HelpProvider.
 func (*machineRepairCmd) Help() string {
 	return "Fix the cause first. All other replicas copy a snapshot from the node, and set their own states aside. " +
-		"Calls continue. If the command times out, the repair continues too."
+		"Calls continue. If the command times out, the repair continues too. Repeat it for nodes that were down. " +
+		"Do not delete a directory instead, because a replay can produce yet another state."
 }
 
 // Run repairs the replicas.

@@ -227,11 +227,13 @@ func (*promoteCmd) Help() string {
 		"those nodes with their data instead, which loses nothing. This command permanently discards the writes " +
 		"that only those nodes have. If they return later, they copy their data from the promoted node.\n\n" +
 		"The command first shows the position of each replica. Where another running replica is newer than the " +
-		"node's, that one becomes the primary.\n\n" +
+		"node's, that one becomes the primary. To discard that replica instead, stop its node first. " +
+		"A partition without any replica restarts empty.\n\n" +
 		"If every replica of a partition is damaged, name its primary and the partition. The primary then " +
 		"permanently discards the keys that no running replica can repair. A state machine returns to its last " +
-		"saved state, and starts empty if it has no usable one. For a machine that has stopped " +
-		`at a command, see "clusterkit machine skip".`
+		"saved state, and starts empty if it has no usable one. If the saved files are damaged, first stop the " +
+		"node, move the partition's directory out of DataDir/machines, and start it again. " +
+		`For a machine that has stopped at a command, see "clusterkit machine skip".`
 }
 
 // Run promotes the node's replicas.

@@ -45,7 +45,7 @@ Procedure:
 
  4. Run "clusterkit recover --data-dir DIR" on that node, and review what would be lost. Then run the command again with --yes.
 
- 5. Start the node. It elects itself, and serves every partition for which it has an in-sync replica.
+ 5. Start the node. It elects itself, and serves every partition for which it has an in-sync replica. If "clusterkit status" shows a lower cluster version than you had, repeat "clusterkit upgrade" now.
 
  6. Start the other survivors one at a time. Wait until "clusterkit status" shows each one as active. They rejoin and become voters automatically. A node that lost its data directory joins as a new node, with JoinAddr.
 
@@ -53,7 +53,7 @@ Recover only one node this way. Two separately recovered nodes form two clusters
 
     clusterkit recover --data-dir DIR --keep node-3=10.0.0.3:9001 --keep node-5=10.0.0.5:9001 --yes
 
-The command first copies the Raft log, the snapshots and the node identity to DIR/recover-backup-<UTC time>. It then writes one new snapshot atomically, and empties the log. If it is interrupted, run it again. To undo a recovery, stop the node and replace raft.db and snapshots in DIR with the copies in the backup.`
+The command first copies the Raft log, the snapshots and the node identity to DIR/recover-backup-<UTC time>. It then writes one new snapshot atomically, and empties the log. If it is interrupted, delete any directory recover-backup-<UTC time>.tmp, and run it again. To undo a recovery, stop the node and replace raft.db and snapshots in DIR with the copies in the backup.`
 }
 
 // Run prints the recovery plan and, with --yes, applies it.

@@ -41,7 +41,10 @@ func (*restoreCmd) Help() string {
 		"that has had commands. A machine needs the backup's number of partitions, or a multiple of it if it has " +
 		"a Prune method. Without --table, " +
 		"it raises all fencing tokens, and skips settings that would weaken the cluster or block its writes. " +
-		"If it is interrupted, run the same command again, or pass --discard."
+		"If it is interrupted, run the same command again, or pass --discard.\n\n" +
+		"A restored key gets the TTL that it had left in the backup, or keeps its deadline with WallClockTTL. " +
+		"With --table, the fencing tokens do not rise above those of another cluster. Exit status 3 means that " +
+		"the command has skipped a state machine that is incomplete in the backup; see --partial."
 }
 
 // Run verifies the backup. It then restores the settings, the metadata and the application data.

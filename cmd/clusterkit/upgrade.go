@@ -17,10 +17,25 @@ type upgradeCmd struct {
 
 // Help implements kong.HelpProvider.
 func (*upgradeCmd) Help() string {
-	return "Run this command after you have restarted every node with a new release. The nodes then use the formats " +
-		"of the new cluster version. This cannot be undone: a release that lacks the version can no longer join the " +
-		"cluster or open its data. If a node does not support the version, the command names the node and exits " +
-		"with status 1. With --wait, it retries until every node supports the version."
+	return `A patch release needs only a rollout. A minor release may also bring new formats, which the nodes use ` +
+		`only after this command, so that you can go back until then. Suppose that your cluster has version 10, ` +
+		`and that the new release supports 10 to 11:
+
+ 1. Check in the changelog that the release supports the version that "clusterkit status" shows.
+
+ 2. Take a backup.
+
+ 3. Roll out the new build, and run it until you trust it. To go back, roll out the old one.
+
+ 4. Upgrade the clients, this program, and every image from which a node can start.
+
+ 5. Run "clusterkit upgrade 11". This cannot be undone.
+
+` + "If a node does not support the version, even one that is down, the command names it and exits with status 1. " +
+		"Upgrade or remove that node. With --wait, the command retries until every node supports the version.\n\n" +
+		"Afterwards, the old release can neither join the cluster nor open its data. The only way back is to " +
+		"restore the backup into a new cluster, which loses all later writes. Each minor release supports the " +
+		"highest version of the one before, so repeat these steps to cross several."
 }
 
 // Run requests the new version.

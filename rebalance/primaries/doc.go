@@ -1,7 +1,6 @@
 // Package primaries balances load by moving primary roles between the replicas that a partition already has. Such a
-// move copies no data, whereas a copy would add load where there is already too much. The cost is that a role can go
-// only to the few nodes that hold its partition, and that no move helps a single hot key. The package is not public
-// API.
+// move copies no data, whereas a copy would add to the load. The cost is that a role can go only to the few nodes that
+// hold its partition, and that no move helps a single hot key. The package is not public API.
 //
 // Suppose that three equal nodes serve 150, 90 and 60 requests a second, and that the first is the primary of
 // partitions with 70, 45 and 35. If the third node has a replica of the one with 45, one move gives 105, 90 and 105. If

@@ -19,6 +19,16 @@
 //
 // A process can pause right after it has checked that context. Send the fencing token with each operation that the
 // lock protects, and let the receiver reject lower tokens. docs/cache-and-locks.md is a guide.
+//
+// # Limits
+//
+// While a disk is full, callers cannot acquire, renew or hand over locks. The lock of a client that crashes passes on
+// only after its TTL. A client measures that with Go's monotonic clock, which stops on some systems while the machine
+// is suspended.
+//
+// Deleting a lock's key, restoring its table or losing its partition's data can take the lock from its holder, who
+// notices only at the next renewal. So can AdvanceTime of package clustertest. Do not alter the table to PrimaryOnly or
+// WallClockTTL. A role that may take a lock can also overwrite its key, so give tenants separate prefixes.
 package lock
 
 import (

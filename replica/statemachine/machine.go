@@ -50,7 +50,8 @@ type Machine[C, R any] interface {
 // ClusterKit opens the same directory after a restart, and takes a snapshot only for another node or a backup.
 //
 // Without Sync, a machine counts as living in memory. ClusterKit then saves a snapshot whenever the log has grown as
-// large as the last one, and opens a copy of that after a restart.
+// large as the last one, and opens a copy of that after a restart. Leave memory for the clone of Snapshot, and for a
+// second machine while ClusterKit checks a snapshot.
 type Syncer interface {
 	// Sync makes every applied command survive a power failure. ClusterKit calls it after each MiB of commands, and at
 	// most a minute after a command. A power failure may undo later commands, but only whole ones, and from the end.
@@ -63,11 +64,14 @@ type Batcher interface {
 	// least one, and then more for up to 20 ms. If it returns an error or panics, Batch must roll back. Batch may call
 	// apply again after a rollback.
 	//
-	// The replicas form different batches, so neither a result nor the state may depend on them.
+	// The replicas form different batches, so neither a result nor the state may depend on them. In SQL, give each
+	// command a savepoint, and check deferred foreign keys before you release it. A rejected command then undoes only
+	// its own changes, and cannot fail the commit on every replica.
 	Batch(apply func() error) error
 }
 
-// Migrator is a Machine whose state changes with its version, for example by a new column. See [WithVersion].
+// Migrator is a Machine whose state changes with its version, for example by a new column. Never make such a change
+// while opening, because the old build must still be able to read the state. See [WithVersion].
 type Migrator interface {
 	// Migrate changes a state of version-1 into one of version. All replicas call it between the same two commands,
 	// once for each version from 2 on, also for a new partition. It must be deterministic, and must not change Applied.
@@ -78,7 +82,8 @@ type Migrator interface {
 	Migrate(version int) error
 }
 
-// Pruner is a Machine that can be split. Without it, "clusterkit split" is refused.
+// Pruner is a Machine that can be split. Without it, "clusterkit split" is refused. A split needs room on disk for
+// another copy of the state, or for at least three without Sync.
 type Pruner interface {
 	// Prune deletes the data of each key for which keep is false. After a split, both halves start as copies of the
 	// whole state, and call it. It must be deterministic, must not change Applied, and may be repeated after a crash.
@@ -87,6 +92,9 @@ type Pruner interface {
 
 // Checksummer is a Machine whose states ClusterKit can compare, which it does before a replica serves under a new
 // binary, after a migration or a result that differs, and in "clusterkit verify". See also [WithChecksumVersion].
+//
+// A node with a new binary compares one partition at a time. With 16 partitions that take 3 s each, it is ready 48 s
+// later, so give your rollout that time. A change of configuration does not count as a new binary.
 type Checksummer interface {
 	// Checksum returns a hash of the logical state, such as the sorted rows. It must not depend on the layout of files.
 	// ClusterKit calls it on a machine that it has opened from a snapshot, and on the running one in a graceful stop,

@@ -62,6 +62,9 @@ func WithCodec(codec replica.Codec) Option { return Option{func(o *options) { o.
 //
 // The build must still open the states of earlier versions, and follow Command.Version, because the cluster keeps its
 // version until [Set.Upgrade]. A new machine starts at the version of the first node that declares it.
+//
+// For a new kind of command, add a pointer field. An old build stops at a field that it does not know, whereas it could
+// misread a new value of an enum.
 func WithVersion(n int) Option { return Option{func(o *options) { o.version = n }} }
 
 // WithChecksumVersion declares the version of the machine's Checksum method, from 1 on. The default is 1. Dial ignores
@@ -69,6 +72,10 @@ func WithVersion(n int) Option { return Option{func(o *options) { o.version = n 
 //
 // ClusterKit compares only checksums of the same version, so nothing checks that build: give it no other change. Each
 // node keeps its old states, and health has the warning machine_set_aside until you delete them.
+//
+// Running replicas do check the next build with that version, even a fix, so roll a faulty build back. Nothing checks
+// that next build if you have only one replica, or restart all together. You rarely need a version if Checksum skips a
+// new field while that is empty.
 func WithChecksumVersion(n int) Option { return Option{func(o *options) { o.checksumVersion = n }} }
 
 // WithTimeout limits a call whose context has no deadline. It does not limit the function of Read. The default is 10 s.
@@ -106,7 +113,7 @@ type ProposeOption struct{ apply func(*rawtable.WriteOptions) }
 
 // WithFreesSpace states that a command deletes data. The primary then accepts it on a full disk, where other commands
 // fail with replica.ErrFull. ClusterKit cannot check the statement: a command that adds data can use up the last free
-// space, and stop the machine.
+// space, and stop the machine. The engine must also shrink its files, which SQLite does only with auto_vacuum.
 func WithFreesSpace() ProposeOption {
 	return ProposeOption{func(o *rawtable.WriteOptions) { o.FreesSpace = true }}
 }
