@@ -16,7 +16,7 @@ type rule string
 const (
 	sectionWrite    = "\nSee docs/own-protocol.md#write-on-the-primary"
 	sectionCopy     = "\nSee docs/own-protocol.md#copy-a-partition"
-	sectionYourself = "\nSee docs/own-protocol.md#report-what-only-you-can-see"
+	sectionYourself = "\nSee docs/own-protocol.md#handle-failures-of-your-data"
 
 	ruleWriteOnPrimary rule = "Bring each write to the primary, also if it arrives at a follower." + sectionWrite
 	ruleReadOnPrimary  rule = "Bring each read to the primary, and wrap it in Read." + sectionWrite
