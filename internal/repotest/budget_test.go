@@ -10,8 +10,11 @@ import (
 	"testing"
 )
 
-// The core is what the README's first program links, so every user compiles and ships it. These two constants are its
-// budget. A commit that changes either must say why the code cannot live in an optional package, such as replica.
+// coreProgramPath names a program that imports only the root package. "bench footprint" measures the same one.
+const coreProgramPath = "bench/footprint/owners/main.go"
+
+// The core is what that program links, so every user compiles and ships it. These two constants are its budget.
+// A commit that changes either must say why the code cannot live in an optional package, such as replica.
 const (
 	// coreLineBudget limits the lines of our source files in the core, with comments and blank lines.
 	coreLineBudget = 67_490
@@ -21,7 +24,7 @@ const (
 
 func TestCore_StaysWithinItsBudget(t *testing.T) {
 	t.Parallel()
-	core := measureProgram(t, firstProgram(t))
+	core := measureProgram(t, readText(t, coreProgramPath))
 	t.Logf("the core has %d of our lines, and a budget of %d", core.lines, coreLineBudget)
 	if core.lines > coreLineBudget {
 		t.Errorf("the core exceeds its budget by %d lines: move code to an optional package, "+
@@ -39,7 +42,7 @@ func TestCore_StaysWithinItsBudget(t *testing.T) {
 
 func TestCore_MeasurementFollowsImports(t *testing.T) {
 	t.Parallel()
-	core := measureProgram(t, firstProgram(t))
+	core := measureProgram(t, readText(t, coreProgramPath))
 	withCache := measureProgram(t, `package main; import _ "`+modulePath+`/cache"`)
 	added := without(withCache.parts, core.parts)
 	for _, want := range []string{"package ./internal/codec", "module github.com/maypok86/otter/v2"} {
@@ -56,16 +59,6 @@ func TestCore_MeasurementFollowsImports(t *testing.T) {
 type footprint struct {
 	parts []string // sorted, such as "module go.etcd.io/bbolt" and "package ./gossip"
 	lines int      // of our packages
-}
-
-// firstProgram returns the source of the first Go block in README.md.
-func firstProgram(t *testing.T) string {
-	t.Helper()
-	block := goBlock.FindStringSubmatch(readText(t, "README.md"))
-	if block == nil {
-		t.Fatal("README.md has no Go block")
-	}
-	return block[1]
 }
 
 // measureProgram returns the footprint of a main package. It assumes linux/amd64, so that all machines agree.
