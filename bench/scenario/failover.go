@@ -64,6 +64,9 @@ type failoverOptions struct {
 }
 
 // failoverCommand measures the longest time in which a client gets no acknowledgement. It treats all systems alike.
+// The client writes keys of the node that fails, and every trial checks that no acknowledged write is lost. An outage
+// of a few milliseconds is only the ordinary gap between two writes. In the name of a kind, "leader" is the Raft
+// leader, and "follower" is any other node.
 var failoverCommand = command.Command{
 	Name:    "failover",
 	Summary: "time from the failure of a node until a client is served again",
@@ -212,7 +215,7 @@ func (o *failoverOptions) measureOutage(ctx context.Context, t *command.Trial, k
 	settled := time.Now()
 	writes := probe.stop()
 	outage := longestOutage(writes, injected, healed)
-	t.Logf("%s: %s %d (%s): %.1f ms", t.System.Name, k.name, trial+1, victim.ID, outage)
+	t.Logf("%s: %s %d (%s): an outage of %.1f ms", t.System.Name, k.name, trial+1, victim.ID, outage)
 	if t.Cluster != nil && k.p50 > 0 {
 		t.AddLimited(k.metric(), "ms", k.p50, outage)
 	} else {

@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"path/filepath"
+	"slices"
 	"strings"
 
 	"github.com/skshohagmiah/clusterkit/bench/command"
@@ -24,6 +25,9 @@ type Peers struct {
 
 // suiteHeadlines are the rows of the short table.
 var suiteHeadlines = []string{
+	"outage, kill-leader",
+	"outage, kill-follower",
+	"outage, pause-follower",
 	lookupMetric,
 	cachedGetMetric,
 	"formation",
@@ -41,9 +45,6 @@ var suiteHeadlines = []string{
 	"kill: OnPartitionChange on every node",
 	"kill: replicas moved",
 	"kill: replicas that must move",
-	"outage, kill-follower",
-	"outage, kill-leader",
-	"outage, pause-follower",
 	"slow node: impaired / healthy rate",
 	"write, 64 callers: throughput",
 	"write, 64 callers: p99",
@@ -56,40 +57,56 @@ var suiteHeadlines = []string{
 	system.RollingRestartMetric,
 }
 
-// suiteCommand runs other subcommands. It prints their command lines, so that the user can repeat and vary each one.
-func suiteCommand(peers Peers) command.Command {
+// suiteSteps returns the command lines of the suite. The failover comes first, because most users look for that figure,
+// and the whole suite takes many minutes on a busy machine.
+func suiteSteps(peers Peers) []string {
 	systems := func(others []string) string { return strings.Join(append([]string{"-system table"}, others...), ",") }
-	lines := []string{
+	return []string{
+		"failover " + systems(peers.Faults) + " -kinds kill-leader,kill-follower,pause-follower -trials 5",
 		"lookup",
 		"form -rounds 3",
 		"form -system plain -joins 1 -kill",
 		"join",
-		"failover " + systems(peers.Faults) + " -kinds kill-follower,kill-leader,pause-follower -trials 5",
 		"run " + systems(peers.Faults) + " -workload write -rate 2000 -fault kill,pause -duration 4500ms",
 		"slow -system table",
 		"run " + systems(peers.Loads) + " -workload write,read -keys 100000 -callers 1,4,16,64,256 -duration 3s",
 		"store -rounds 2 -duration 1s",
 	}
-	run := func(ctx context.Context, env *command.Env) error {
-		env.Report.Headlines = suiteHeadlines
-		for i, line := range lines {
-			env.Logf("step %d of %d: bench %s", i+1, len(lines), line)
-			if err := env.Invoke(ctx, line); err != nil {
-				return fmt.Errorf("bench %s: %w", line, err)
+}
+
+// runSuite passes each step to invoke. It prints the step's command line, so that the user can repeat and vary it, and
+// then its headlines, so that the user need not wait for the final table.
+func runSuite(ctx context.Context, env *command.Env, steps []string, invoke func(context.Context, string) error) error {
+	env.Report.Headlines = suiteHeadlines
+	for i, step := range steps {
+		env.Logf("step %d of %d: bench %s", i+1, len(steps), step)
+		known := len(env.Report.Series)
+		if err := invoke(ctx, step); err != nil {
+			return fmt.Errorf("bench %s: %w", step, err)
+		}
+		for _, s := range env.Report.Series[known:] {
+			if slices.Contains(suiteHeadlines, s.Name) {
+				env.Logf("result for %s: %s: %s %s", s.System, s.Name, s.Summary(), s.Unit)
 			}
 		}
-		return nil
 	}
+	return nil
+}
+
+// suiteCommand runs other subcommands.
+func suiteCommand(peers Peers) command.Command {
 	return command.Command{
 		Name:    "suite",
-		Summary: "report on lookups, formation, joins, the hook, failovers, a slow node, loads and own stores",
+		Summary: "report on failovers, lookups, formation, joins, the hook, a slow node, loads and own stores",
 		Setup: func(flags command.Flags) command.Run {
 			if html := flags.Lookup("html"); html.Value.String() == "" {
 				root, _ := cluster.Root() // Outside a checkout, the path is relative to the working directory.
 				html.DefValue = filepath.Join(root, "bin", "report.html")
 				_ = html.Value.Set(html.DefValue) // A string flag accepts every value.
 			}
-			return run
+			return func(ctx context.Context, env *command.Env) error {
+				return runSuite(ctx, env, suiteSteps(peers), env.Invoke)
+			}
 		},
 	}
 }
