@@ -1,13 +1,17 @@
 #!/usr/bin/env bash
-# Measures the figures of the manual. It writes bench/results/STEP.json for each step, and then the tables in README.md
-# and docs/benchmarks.md.
+# Measures the figures of the manual. It writes bench/results/STEP.json for each step, and then the figures in README.md,
+# docs/benchmarks.md and bench/results/README.md.
 #
 #   bench/report.sh               # all steps, except those at the end that run only by name
 #   bench/report.sh loads ycsb    # some steps
-#   bench/report.sh publish       # only the tables
+#   bench/report.sh publish       # only the pages
 #
 # Run it on an otherwise idle Linux machine, with TMPDIR on a disk. The step failover needs root.
 # A step that fails does not stop the others, but makes the exit status 1.
+#
+# All nodes and the client share the machine. The data fits in the kernel's page cache, and no system uses TLS. Every
+# system keeps three copies, for which Redis Cluster needs nine processes. dragonboat has one Raft group, and takes no
+# snapshots. bench/peers/go.mod and bench/peers/servers/go.mod pin the versions of dragonboat and etcd.
 set -u
 cd "$(dirname "$0")/.." || exit
 
@@ -21,28 +25,31 @@ peers=bin/peers/bench
 selected=" $* "
 known=" publish "
 failed=()
+runs=
 
 # step NAME COMMAND... runs a subcommand of the harness if NAME is selected. It succeeds if the subcommand ran and passed.
+# If the variable runs is set, it starts the harness that many times, and saves NAME.1.json, NAME.2.json and so on.
 step() {
-	local name=$1
+	local name=$1 start=$SECONDS status=0 run
 	shift
 	known+="$name "
 	if [[ $selected != "  " && $selected != *" $name "* ]]; then
 		return 1
 	fi
 	printf '\n## %s\n\n' "$name"
-	rm -f "bench/results/$name.json"
-	sync # The files of the previous step must not keep the disk busy.
-	local start=$SECONDS status=0
-	"$@" -o "bench/results/$name.json" || { failed+=("$name"); status=1; }
+	rm -f "bench/results/$name".*json
+	for ((run = 1; run <= ${runs:-1}; run++)); do
+		sync # The files of the previous run must not keep the disk busy.
+		"$@" -o "bench/results/$name${runs:+.$run}.json" || { failed+=("$name"); status=1; break; }
+	done
 	printf '\nstep %s took %d s\n' "$name" $((SECONDS - start))
 	return $status
 }
 
-# The headline figures. A ratio between two systems varies more from one deployment to the next than within a load, so
-# several short rounds say more than one long one.
+# The headline figures. A ratio between two systems varies more from one run of the harness to the next than within a
+# run, so the pages give the range of separate runs. Each takes less than three minutes.
 large=("$peers" run -keys 1000000 -duration 10s)
-step loads "${large[@]}" -workload write,read -rounds 4 -system table,etcd-batched,dragonboat,redis
+runs=3 step loads "${large[@]}" -workload write,read -system table,etcd-batched,dragonboat,redis
 step loads-512 "${large[@]}" -workload write -callers 512 -system table,etcd-batched,dragonboat
 leases=table,table-lease-50ms,table-lease-20ms
 step failover $peers failover -keys 100000 -trials 5 -kinds kill-follower,kill-leader,lose-follower,lose-leader \
@@ -50,7 +57,7 @@ step failover $peers failover -keys 100000 -trials 5 -kinds kill-follower,kill-l
 step plots $peers run -system table,etcd -workload write -rate 2000 -fault kill,pause -duration 9s -plots bin/plots &&
 	cp bin/plots/throughput-through-a-fault-write-2000-s-kill.svg docs/failover.svg
 step join bin/bench join -megabytes 1000 -rounds 3 -plots bin/plots &&
-	cp bin/plots/requests-through-a-join-table.svg docs/join.svg
+	cp bin/plots/requests-through-a-join-table.svg bench/results/join.svg
 step slow bin/bench slow -system table -rounds 3
 step slow-store bin/bench slow -system store-blocked,store-slow -rounds 3
 step store bin/bench store -rounds 5
@@ -73,24 +80,9 @@ examples=(bin/bench run -workload write -partitions 16 -duration 3s -rounds 3)
 step clients "${examples[@]}" -nodes 10 -system sync,async
 step server-side "${examples[@]}" -nodes 6 -system server-side,tableserver-http
 
-# with_rooms COMMIT prints the hash of a commit on no branch, which adds the system method and its workloads to the
-# harness of COMMIT. That serves as a baseline if the whole current harness does not compile there.
-with_rooms() (
-	export GIT_INDEX_FILE=$PWD/bin/baseline.index
-	list=bench/system/system.go
-	git read-tree "$1" &&
-		git add bench/system/method.go internal/lab/workload/{plan,rooms}.go internal/lab/cluster/features.go &&
-		blob=$(git show "$1:$list" | sed 's/MapMachine,/Method, &/' | git hash-object -w --stdin) &&
-		git update-index --cacheinfo "100644,$blob,$list" &&
-		git -c user.name=bench -c user.email=bench@example.com commit-tree -p "$1" -m rooms "$(git write-tree)"
-)
-
-# Methods, alongside a commit in which each call decoded its value twice.
-measure_methods() {
-	bin/bench -baseline "$(with_rooms af0e6243)" -rounds 5 run -system method -duration 3s \
-		-workload small-rooms,large-rooms,busy-room,refusing-room "$@"
-}
-step methods measure_methods
+# Methods. A room has only strings and numbers, so the table need not decode a new value to verify it.
+step methods bin/bench run -system method -workload small-rooms,large-rooms,busy-room,refusing-room \
+	-duration 3s -rounds 5
 
 # State machines.
 step machine-map $peers run -workload overwrite -rounds 3 -duration 6s -system statemachine,table,dragonboat

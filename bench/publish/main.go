@@ -1,12 +1,12 @@
-// Command publish writes the tables of measured figures in the manual from the files in bench/results. report.sh runs
-// it in the root of the repository.
+// Command publish writes the measured figures of the pages from the files in bench/results. report.sh runs it in the
+// root of the repository.
 //
 // A page asks for the table "loads" with these two lines, and publish replaces what is between them:
 //
 //	<!-- bench/publish: loads -->
 //	<!-- end -->
 //
-// tables.go declares what each table shows.
+// tables.go declares what each table shows, and sentences.go does the same for single sentences.
 package main
 
 import (
@@ -26,13 +26,33 @@ import (
 
 const resultsPath = "bench/results"
 
-var pages = []string{"README.md", "docs/benchmarks.md"}
+var pages = []string{"README.md", "docs/benchmarks.md", resultsPath + "/README.md"}
 
-// place matches a table with its markers. It captures the first marker, the name in it, and the last marker.
+// place matches a pair of markers and its content. It captures the first marker, the name in it, and the last marker.
 var place = regexp.MustCompile(`(?s)(<!-- bench/publish: (\S+) -->\n).*?(<!-- end -->)`)
 
-// results holds the report of each step of report.sh that has been measured.
+// results holds each run of the harness under the name of its file. That is the name of a step of report.sh, such as
+// "failover". A step with several runs numbers them: "loads.1", "loads.2".
 type results map[string]*report.Report
+
+// step returns the samples of all runs of a step, or nil if it has not been measured.
+func (r results) step(name string) (merged *report.Report) {
+	for _, run := range slices.Sorted(maps.Keys(r)) {
+		if stepOf(run) != name {
+			continue
+		}
+		if merged == nil {
+			merged = new(report.Report)
+		}
+		merged.Merge(r[run])
+	}
+	return merged
+}
+
+func stepOf(run string) string {
+	step, _, _ := strings.Cut(run, ".")
+	return step
+}
 
 func main() {
 	log.SetFlags(0)
@@ -64,42 +84,47 @@ func loadResults(root string) (results, error) {
 	}
 	measured := make(results)
 	for _, file := range files {
-		step := strings.TrimSuffix(filepath.Base(file), ".json")
-		if measured[step], err = report.Load(file); err != nil {
+		run := strings.TrimSuffix(filepath.Base(file), ".json")
+		if measured[run], err = report.Load(file); err != nil {
 			return nil, err
 		}
-		if err := measured[step].FailedChecks(); err != nil {
-			return nil, fmt.Errorf("a failed run cannot be published: run bench/report.sh %s: %w", step, err)
+		if err := measured[run].FailedChecks(); err != nil {
+			return nil, fmt.Errorf("a failed run cannot be published: run bench/report.sh %s: %w", stepOf(run), err)
 		}
 	}
 	return measured, nil
 }
 
-// renderPage returns the text of a file, with the current table in each place.
+// renderPage returns the text of a file, with the current figures in each place.
 func (r results) renderPage(path string) (string, error) {
 	content, err := os.ReadFile(path) //#nosec G304 -- a file of the repository
 	text := place.ReplaceAllStringFunc(string(content), func(old string) string {
 		parts := place.FindStringSubmatch(old)
-		rendered, ok := r.renderTable(parts[2])
-		if !ok {
-			err = fmt.Errorf("%s asks for the unknown table %q: declare it in bench/publish/tables.go", path, parts[2])
+		rendered, renderErr := r.render(parts[2])
+		if renderErr != nil {
+			err = errors.Join(err, fmt.Errorf("%s asks for %q: %w", path, parts[2], renderErr))
 		}
-		return parts[1] + rendered.String() + parts[3]
+		return parts[1] + rendered + parts[3]
 	})
 	return text, err
 }
 
-// renderTable returns a declared table, or one of the two that have their own code.
-func (r results) renderTable(name string) (_ report.Table, ok bool) {
+// render returns a declared table or sentence, or one of the two tables that have their own code.
+func (r results) render(name string) (string, error) {
 	switch name {
 	case "steps":
-		return r.listSteps(), true
+		return r.listSteps().String(), nil
 	case "regressions":
-		return r.listRegressionChecks(), true
+		return r.listRegressionChecks().String(), nil
 	}
-	declared, ok := tables[name]
-	rendered, _ := declared.render(r)
-	return rendered, ok
+	if declared, ok := tables[name]; ok {
+		rendered, _ := declared.render(r)
+		return rendered.String(), nil
+	}
+	if declared, ok := sentences[name]; ok {
+		return declared.render(r)
+	}
+	return "", errors.New("no table or sentence has that name: declare it in bench/publish")
 }
 
 // listSteps says when and where the steps were measured. Those of one day and one machine share a row.
@@ -125,7 +150,7 @@ func (r results) listRegressionChecks() report.Table {
 	list := report.Table{{"check", "peer", "former target", "measured advantage", "fails below"}}
 	for _, c := range regressions.Checks {
 		measured := ""
-		if run := r[c.Step]; run != nil {
+		if run := r.step(c.Step); run != nil {
 			if advantage, ok := run.Advantage(c.System, c.Peer, c.Metric); ok {
 				measured = number(advantage)
 			}

@@ -2,6 +2,7 @@ package main
 
 import (
 	"errors"
+	"maps"
 	"os"
 	"path/filepath"
 	"reflect"
@@ -33,9 +34,9 @@ func TestPages_ShowThePublishedResults(t *testing.T) {
 		}
 		all += want
 	}
-	for name := range tables {
+	for _, name := range slices.AppendSeq(slices.Collect(maps.Keys(tables)), maps.Keys(sentences)) {
 		if !strings.Contains(all, "<!-- bench/publish: "+name+" -->") {
-			t.Errorf("no page shows the table %s: add its markers to a page, or delete it", name)
+			t.Errorf("no page shows %s: add its markers to a page, or delete it", name)
 		}
 	}
 }
@@ -63,6 +64,26 @@ func TestRender_ShowsOnlyWhatWasMeasured(t *testing.T) {
 	want := report.Table{{"load", "rate", "ratio"}, {"writes", "27,300 (24,700–30,000)", "2.5 (2–3)"}}
 	if !reflect.DeepEqual(got, want) || !slices.Equal(omitted, []string{"reads", "later"}) {
 		t.Errorf("got this table without %q:\n%s\nwant:\n%s", omitted, got, want)
+	}
+}
+
+func TestSentence_GivesTheRangeOfAllRunsOfAStep(t *testing.T) {
+	run := func(ours, peer float64) *report.Report {
+		run := report.New("bench")
+		run.Add("ours", report.Metric{Name: "rate"}, ours)
+		run.Add("peer", report.Metric{Name: "rate"}, peer)
+		return run
+	}
+	measured := results{"loads.1": run(40, 20), "loads.2": run(15, 10), "loads.3": run(54, 30), "loads-512": run(9, 1)}
+	declared := sentence{
+		text:    "It is %s times as fast.",
+		figures: []line{{step: "loads", system: "ours", metric: "rate", show: rangeOfRatiosTo("peer")}},
+	}
+	if got, err := declared.render(measured); err != nil || got != "It is 1.5–2 times as fast.\n" {
+		t.Errorf("got %q and error %v, want the range 1.5–2", got, err)
+	}
+	if _, err := declared.render(results{}); err == nil || !strings.Contains(err.Error(), "report.sh loads") {
+		t.Errorf("without results: got %v, want an error that names the step", err)
 	}
 }
 

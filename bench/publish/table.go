@@ -12,7 +12,7 @@ import (
 // A cell joins each name from the parts in its row, its column and the field all, in that order.
 //
 // Suppose that a row has the metric "write", a column the system "etcd", and all has the step "loads" and the metric
-// ": p99". Their cell then shows the metric "write: p99" of etcd, from bench/results/loads.json.
+// ": p99". Their cell then shows the metric "write: p99" of etcd, from the results of the step loads.
 type table struct {
 	// all applies to every cell. Its title is that of the first column.
 	all line
@@ -20,7 +20,7 @@ type table struct {
 	rows, columns []line
 }
 
-// line is a row or a column.
+// line is a row, a column, or a figure in a sentence.
 type line struct {
 	title                string
 	step, system, metric string
@@ -34,7 +34,7 @@ type format func(run *report.Report, system, metric string) string
 // render returns the rows and columns that have a figure, and the titles of the others.
 func (t table) render(measured results) (rendered report.Table, omitted []string) {
 	rows, columns := slices.Clone(t.rows), slices.Clone(t.columns)
-	if run := measured[t.all.step]; rows == nil && run != nil {
+	if run := measured.step(t.all.step); rows == nil && run != nil {
 		rows = systems(run.Systems()...)
 	}
 	isEmpty := func(l line, rows, columns []line) bool {
@@ -74,10 +74,16 @@ func (t table) cell(measured results, row, column line) string {
 			cell.show = part.show
 		}
 	}
-	if measured[cell.step] == nil {
+	return measured.figure(cell)
+}
+
+// figure returns the text for a line that has all its fields, or "" if the figure has not been measured.
+func (r results) figure(l line) string {
+	run := r.step(l.step)
+	if run == nil {
 		return ""
 	}
-	return cell.show(measured[cell.step], cell.system, cell.metric)
+	return l.show(run, l.system, l.metric)
 }
 
 // systems returns a line for each system, with its name as the title.
@@ -118,26 +124,15 @@ func gainOver(peer string) format {
 	}
 }
 
-// ofBaseline shows the figure of the commit that the step has passed to -baseline.
-func ofBaseline(show format) format {
+// rangeOfRatiosTo is like ratioTo, but shows only the lowest and the highest ratio.
+func rangeOfRatiosTo(peer string) format {
 	return func(run *report.Report, system, metric string) string {
-		if run.Baseline == nil {
+		samples := run.Ratios(system, peer, metric).Samples
+		if len(samples) == 0 {
 			return ""
 		}
-		return show(run.Baseline, system, metric)
+		return number(slices.Min(samples)) + "–" + number(slices.Max(samples))
 	}
-}
-
-// ratioToBaseline divides the median by that of the baseline.
-func ratioToBaseline(run *report.Report, system, metric string) string {
-	if run.Baseline == nil {
-		return ""
-	}
-	now, before := run.Find(system, metric), run.Baseline.Find(system, metric)
-	if now == nil || before == nil {
-		return ""
-	}
-	return number(now.Median() / before.Median())
 }
 
 // summarize returns the median, followed by the range if the samples differ.

@@ -5,41 +5,42 @@ import "slices"
 // tables has the tables that a page can ask for, by name.
 var tables = map[string]table{
 	"ratios": {
-		all: line{
-			title: "a table, 64 callers", step: "loads", system: "table", metric: ", 64 callers: throughput",
-		},
+		all: line{title: "a table, 64 callers", step: "loads", system: "table"},
 		rows: []line{
-			{title: "durable writes", metric: "write"},
-			{title: "linearizable reads", metric: "read"},
+			{title: "durable writes", metric: writeRate},
+			{title: "linearizable reads", metric: readRate},
 		},
 		columns: []line{
-			{title: "per second", show: median},
-			{title: "× etcd with batches", show: ratioTo("etcd-batched")},
-			{title: "× dragonboat", show: ratioTo("dragonboat")},
-			{title: "× Redis in memory", show: ratioTo("redis")},
+			{title: "× etcd", show: rangeOfRatiosTo("etcd-batched")},
+			{title: "× dragonboat", show: rangeOfRatiosTo("dragonboat")},
+			{title: "× Redis", show: rangeOfRatiosTo("redis")},
 		},
 	},
 	"loads": {
-		all:  line{title: "system"},
-		rows: systems("table", "etcd-batched", "dragonboat", "redis"),
+		all:  line{title: "system", step: "loads"},
+		rows: loadRows,
 		columns: []line{
-			{title: durabilityColumn.title, step: "loads", show: durability},
-			{title: "writes/s", step: "loads", metric: "write, 64 callers: throughput"},
-			{title: "p99, ms", step: "loads", metric: "write, 64 callers: p99", show: median},
-			{title: "reads/s", step: "loads", metric: "read, 64 callers: throughput"},
-			{title: "p99, ms", step: "loads", metric: "read, 64 callers: p99", show: median},
-			{title: "peak MB per node", step: "loads", metric: "write, 64 callers: peak memory per node", show: median},
-			{title: "writes/s, 512 callers", step: "loads-512", metric: "write, 512 callers: throughput"},
+			durabilityColumn,
+			{title: "writes/s", metric: writeRate},
+			{title: "p99, ms", metric: "write, 64 callers: p99", show: median},
+			{title: "reads/s", metric: readRate},
+			{title: "p99, ms", metric: "read, 64 callers: p99", show: median},
+			{title: "peak MB per node", metric: "write, 64 callers: peak memory per node", show: median},
 		},
 	},
+	"loads-512": {
+		all:     line{title: "512 callers", step: "loads-512"},
+		rows:    loadRows[:3], // The step leaves out Redis.
+		columns: []line{{title: "writes/s", metric: "write, 512 callers: throughput"}},
+	},
 	"footprint": {
-		all:  line{title: "program", step: "footprint", system: "readme"},
-		rows: []line{{title: "`main.go`"}},
+		all:  line{title: "program", step: "footprint", show: median},
+		rows: []line{{title: "looks up owners", system: "owners"}, {title: "has a table", system: "table"}},
 		columns: []line{
 			{title: "binary, MB", metric: "binary"},
 			{title: "other modules", metric: "other modules"},
-			{title: "memory per node, MB", metric: "idle memory"},
-			{title: "idle CPU per node, % of a core", metric: "idle CPU"},
+			{title: "memory, MB", metric: "idle memory"},
+			{title: "CPU, % of a core", metric: "idle CPU"},
 		},
 	},
 	"lookup": {
@@ -53,12 +54,12 @@ var tables = map[string]table{
 		},
 	},
 	"systems": {
-		all:  line{title: "system", step: "systems"},
+		all:  line{title: "with only 10,000 keys", step: "systems"},
 		rows: systems("table", "table-volatile", "etcd", "redis-fast-sync"),
 		columns: []line{
 			durabilityColumn,
 			{title: "writes/s, 1 caller", metric: "write, 1 caller: throughput"},
-			{title: "writes/s, 64 callers", metric: "write, 64 callers: throughput"},
+			{title: "writes/s, 64 callers", metric: writeRate},
 			{title: "peak MB per node", metric: "write, 64 callers: peak memory per node"},
 		},
 	},
@@ -120,16 +121,13 @@ var tables = map[string]table{
 		},
 		columns: []line{
 			{title: "calls/s", metric: ", 64 callers: throughput"},
-			{title: "before", metric: ", 64 callers: throughput", show: ofBaseline(medianAndRange)},
-			{title: "× before", metric: ", 64 callers: throughput", show: ratioToBaseline},
 			{title: "CPU per call, µs", metric: ", 64 callers: CPU per operation", show: median},
-			{title: "before", metric: ", 64 callers: CPU per operation", show: ofBaseline(median)},
 		},
 	},
 	"machines": {
 		all: line{title: "64 callers"},
 		rows: []line{
-			{title: "a table", step: "machine-map", system: "table", metric: "overwrite"},
+			{title: "a table, under the same workload", step: "machine-map", system: "table", metric: "overwrite"},
 			{title: "a Go map", step: "machine-map", system: "statemachine", metric: "overwrite"},
 			{title: "a Go map on dragonboat", step: "machine-map", system: "dragonboat", metric: "overwrite"},
 			{title: "a ledger in SQLite", step: "machine-ledger", system: "ledger", metric: "deposit"},
@@ -160,7 +158,7 @@ var tables = map[string]table{
 		columns: []line{{title: "requests/s before a node saturates", metric: "rate before saturation"}},
 	},
 	"examples": {
-		all: line{title: "example", metric: "write, 64 callers: throughput"},
+		all: line{title: "example", metric: writeRate},
 		rows: []line{
 			{title: "`sync`; claim: 1,500", step: "clients", system: "sync"},
 			{title: "`async`; claim: 50,000", step: "clients", system: "async"},
@@ -185,8 +183,8 @@ var tables = map[string]table{
 		rows: []line{
 			{title: "formation in batches, s", metric: "formation"},
 			{title: "one more node joins, s", metric: "join"},
-			{title: "failover of the Raft leader, ms", metric: "failover of the leader"},
-			{title: "failover of another node, ms", metric: "failover of a follower"},
+			{title: "new primaries after the leader is killed, ms", metric: "failover of the leader"},
+			{title: "new primaries after another node is killed, ms", metric: "failover of a follower"},
 			{title: "idle CPU per node, % of a core", metric: "idle CPU"},
 			{title: "resident memory per node, MB", metric: "idle memory"},
 		},
@@ -206,7 +204,7 @@ var tables = map[string]table{
 			{title: "one node joins: virtual ms", metric: "join: virtual time"},
 			{title: "… CPU of the leader, ms", metric: "join: CPU of the leader"},
 			{title: "… sent by the leader, MB", metric: "join: sent by the leader"},
-			{title: "the Raft leader is killed: virtual ms", metric: "failover of the leader: virtual time"},
+			{title: "the leader is killed: virtual ms", metric: "failover of the leader: virtual time"},
 			{title: "… CPU of the new leader, ms", metric: "failover of the leader: CPU of the leader"},
 			{title: "… sent by the new leader, MB", metric: "failover of the leader: sent by the leader"},
 			{title: "another node is killed: virtual ms", metric: "failover of a follower: virtual time"},
@@ -224,8 +222,20 @@ var tables = map[string]table{
 	},
 }
 
+const (
+	writeRate = "write, 64 callers: throughput"
+	readRate  = "read, 64 callers: throughput"
+)
+
 var (
 	durabilityColumn = line{title: "an acknowledged write is on", show: durability}
+
+	loadRows = []line{
+		{title: "ClusterKit", system: "table"},
+		{title: "etcd", system: "etcd-batched"},
+		{title: "dragonboat", system: "dragonboat"},
+		{title: "Redis", system: "redis"},
+	}
 
 	failoverRows = []line{
 		{title: "ClusterKit", system: "table"},
@@ -237,8 +247,8 @@ var (
 
 	outageColumns = []line{
 		{title: "leader killed", metric: "outage, kill-leader"},
-		{title: "follower killed", metric: "outage, kill-follower"},
+		{title: "other node killed", metric: "outage, kill-follower"},
 		{title: "leader's host lost", metric: "outage, lose-leader"},
-		{title: "follower's host lost", metric: "outage, lose-follower"},
+		{title: "other host lost", metric: "outage, lose-follower"},
 	}
 )

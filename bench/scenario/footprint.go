@@ -4,12 +4,8 @@ import (
 	"cmp"
 	"context"
 	"debug/buildinfo"
-	"errors"
 	"fmt"
 	"os"
-	"os/exec"
-	"path/filepath"
-	"strings"
 	"time"
 
 	"github.com/skshohagmiah/clusterkit/bench/command"
@@ -17,59 +13,41 @@ import (
 	"github.com/skshohagmiah/clusterkit/internal/lab/report"
 )
 
-// readmeSystem is the name of the README's first program in the report.
-const readmeSystem = "readme"
+// footprintPrograms names the directories in bench/footprint. Each name is also that of a system in the report.
+var footprintPrograms = []string{"owners", "table"}
 
+// footprintCommand measures what the smallest programs cost. The binary comes from go build without cgo, and keeps its
+// debug information. The memory is resident, so it includes the program's code.
 var footprintCommand = command.Command{
 	Name:    "footprint",
-	Summary: "binary, modules, memory and idle CPU of the README's first program, on three nodes",
+	Summary: "binary, modules, memory and idle CPU of the smallest programs without and with a table",
 	Setup: func(flags command.Flags) command.Run {
-		idle := flags.Duration("idle", 30*time.Second, "length of the idle measurement")
+		idle := flags.Duration("idle", 30*time.Second, "length of each idle measurement")
 		return func(ctx context.Context, env *command.Env) error {
-			dir, err := env.TempDir(readmeSystem)
-			if err != nil {
-				return err
+			for _, program := range footprintPrograms {
+				if err := measureFootprint(ctx, env, program, *idle); err != nil {
+					return fmt.Errorf("%s: %w", program, err)
+				}
 			}
-			binary, err := buildReadmeProgram(ctx, dir)
-			if err != nil {
-				return err
-			}
-			if err := measureBinary(env.Report, binary); err != nil {
-				return err
-			}
-			return measureIdleProgram(ctx, env, binary, dir, *idle)
+			return nil
 		}
 	},
 }
 
-// buildReadmeProgram compiles the first Go block of README.md into dir, and returns the path of the binary.
-func buildReadmeProgram(ctx context.Context, dir string) (string, error) {
-	root, err := cluster.Root()
+func measureFootprint(ctx context.Context, env *command.Env, program string, idle time.Duration) error {
+	env.Logf("building %s", program)
+	binary, err := cluster.Build(ctx, "bench/footprint/"+program)
 	if err != nil {
-		return "", err
+		return err
 	}
-	readme, err := os.ReadFile(filepath.Join(root, "README.md")) //#nosec G304 -- a file of the repository
-	if err != nil {
-		return "", err
+	if err := measureBinary(env.Report, program, binary); err != nil {
+		return err
 	}
-	_, rest, _ := strings.Cut(string(readme), "```go\n")
-	program, _, found := strings.Cut(rest, "```")
-	if !found {
-		return "", errors.New("README.md has no Go block: restore its program")
-	}
-	source, binary := filepath.Join(dir, "main.go"), filepath.Join(dir, "program")
-	if err := os.WriteFile(source, []byte(program), 0o600); err != nil { //#nosec G703 -- our own temporary directory
-		return "", err
-	}
-	build := exec.CommandContext(ctx, "go", "build", "-C", root, "-o", binary, source) //#nosec G204 -- our own paths
-	if output, err := build.CombinedOutput(); err != nil {
-		return "", fmt.Errorf("build the program of README.md: %w\n%s", err, output)
-	}
-	return binary, nil
+	return measureIdleProgram(ctx, env, program, binary, idle)
 }
 
 // measureBinary reports the size of a binary, and how many modules it links besides ClusterKit.
-func measureBinary(results *report.Report, binary string) error {
+func measureBinary(results *report.Report, program, binary string) error {
 	file, statErr := os.Stat(binary)
 	info, infoErr := buildinfo.ReadFile(binary)
 	if err := cmp.Or(statErr, infoErr); err != nil {
@@ -81,13 +59,17 @@ func measureBinary(results *report.Report, binary string) error {
 			modules++
 		}
 	}
-	results.Add(readmeSystem, report.Metric{Name: "binary", Unit: "MB"}, float64(file.Size())/1e6)
-	results.Add(readmeSystem, report.Metric{Name: "other modules", Unit: "modules"}, float64(modules))
+	results.Add(program, report.Metric{Name: "binary", Unit: "MB"}, float64(file.Size())/1e6)
+	results.Add(program, report.Metric{Name: "other modules", Unit: "modules"}, float64(modules))
 	return nil
 }
 
-// measureIdleProgram starts the cluster of the README in dir, and reports what each node uses without requests.
-func measureIdleProgram(ctx context.Context, env *command.Env, binary, dir string, idle time.Duration) error {
+// measureIdleProgram starts three nodes with the default lease, and reports what each one uses without requests.
+func measureIdleProgram(ctx context.Context, env *command.Env, program, binary string, idle time.Duration) error {
+	dir, err := env.TempDir(program)
+	if err != nil {
+		return err
+	}
 	ctx, cancel := context.WithTimeout(ctx, controlTimeout+quietPeriod+idle)
 	defer cancel()
 	c, err := cluster.Start(ctx, binary, cluster.Spec{Dir: dir, Nodes: 3, Partitions: 16})
@@ -107,7 +89,7 @@ func measureIdleProgram(ctx context.Context, env *command.Env, binary, dir strin
 	if err != nil {
 		return err
 	}
-	env.Report.Add(readmeSystem, report.Metric{Name: "idle memory", Unit: "MB"}, costs.Resident...)
-	env.Report.Add(readmeSystem, report.Metric{Name: "idle CPU", Unit: "% of a core"}, costs.CPU...)
+	env.Report.Add(program, report.Metric{Name: "idle memory", Unit: "MB"}, costs.Resident...)
+	env.Report.Add(program, report.Metric{Name: "idle CPU", Unit: "% of a core"}, costs.CPU...)
 	return nil
 }

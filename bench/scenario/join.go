@@ -30,6 +30,8 @@ type joinOptions struct {
 	rate      float64
 }
 
+// joinCommand counts its times from the start of the new node's process. It fails if a write fails or is lost, or if
+// the leader suspends a node. Its plot comes from each node's own count of the requests that it has served.
 var joinCommand = command.Command{
 	Name:    "join",
 	Summary: "time until a new node takes its share of a loaded table's requests, and how much that slows writes",

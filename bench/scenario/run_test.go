@@ -140,6 +140,7 @@ func TestMeasurements_ReportTheirMetrics(t *testing.T) {
 		{"failover -kinds stop-leader,pause-leader -trials 1", "outage, stop-leader, return of the node"},
 		{"failover -system table-certificates -kinds kill-follower -trials 1", "start until ready, kill-follower"},
 		{"failover -system table-secret -kinds kill-follower -trials 1", "start until ready, kill-follower"},
+		{"footprint -idle 1s", "| table  | idle memory"},
 		{"form -nodes 1 -joins 3", "join, p99"},
 		{"run -workload write -rate 200 -fault stall -duration 3s", "stall: p99"},
 		{"failover -kinds kill-all -trials 1", "outage, kill-all"},

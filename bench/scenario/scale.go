@@ -29,6 +29,8 @@ type scaleOptions struct {
 	idle            time.Duration
 }
 
+// scaleCommand measures nodes that store no data. They share this machine's cores, so an event that every node must
+// apply takes longer than on separate machines. With -virtual, it runs bench/virtual instead of real processes.
 var scaleCommand = command.Command{
 	Name:    "scale",
 	Summary: "formation, idle cost, join and failover in clusters of 10, 30 and 100 plain nodes",

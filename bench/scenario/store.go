@@ -22,6 +22,9 @@ const (
 	storeKeys, storeCallersPerNode = 30_000, 21
 )
 
+// storeCommand compares the batches of package store with one HTTP request for each change and follower. The rolling
+// restart runs under load in virtual time, and each of the 16 partitions takes 3 s to copy. Every run checks that each
+// replica has every acknowledged write.
 var storeCommand = command.Command{
 	Name:    "store",
 	Summary: "writes per second and a rolling restart, with package store and with Write and Replicate",

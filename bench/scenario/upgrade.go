@@ -282,7 +282,7 @@ func (u *upgrade) restart(ctx context.Context, n *cluster.Node, build string) er
 	return u.start(ctx, n, build)
 }
 
-// stop stops a node as docs/deployment.md describes: it announces the restart until the cluster accepts it.
+// stop stops a node as docs/operations.md describes: it announces the restart until the cluster accepts it.
 func (u *upgrade) stop(ctx context.Context, n *cluster.Node) error {
 	err := cluster.Poll(ctx, "permission to restart "+n.ID, func() error {
 		return u.Cluster.Post(ctx, "/nodes/"+n.ID+"/restart-intent", map[string]string{"ttl": "5m"})

@@ -21,7 +21,7 @@ import (
 	"github.com/skshohagmiah/clusterkit/internal/lab/cluster"
 )
 
-// StoreBlocked and StoreSlow are a map that follows docs/own-storage.md. They differ only in what ImpairStore does.
+// StoreBlocked and StoreSlow are a map that follows docs/own-protocol.md. They differ only in what ImpairStore does.
 var (
 	StoreBlocked = ownStoreSystem("store-blocked", time.Hour)
 	StoreSlow    = ownStoreSystem("store-slow", 600*time.Millisecond)

@@ -4,6 +4,9 @@
 // Virtual time stands still while any node computes. A thousand nodes can therefore share one core without missing a
 // timeout. A duration then shows only the waits of the protocols, so the report also has CPU times and bytes.
 //
+// The CPU times leave out the kernel's network stack, TLS, garbage collection and waits for the disk. Virtual time also
+// cannot show a busy leader that renews leases too late.
+//
 // It is a program of its own because testing/synctest needs a test, and testing.Main ends the process.
 package main
 

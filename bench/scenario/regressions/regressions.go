@@ -1,5 +1,9 @@
 // Package regressions checks that ClusterKit does not become slower relative to its peers. Each check compares two
 // systems within one run, because absolute figures depend far more on the machine.
+//
+// The ratios still depend on the disk, the cores and other busy programs, so confirm a failure on an idle machine with
+// -baseline. The outage is the most sensitive, because etcd mostly waits for a timer, which a slower machine does not
+// lengthen.
 package regressions
 
 import (
@@ -12,10 +16,10 @@ import (
 
 // Check limits how far the advantage of a system over a peer may fall; see report.Report.Advantage.
 type Check struct {
-	// Title names the check in the manual, and Step is the step of report.sh that has its published figures.
+	// Title names the check in bench/results/README.md, and Step is the step of report.sh that has its figures.
 	Title, Step          string
 	System, Peer, Metric string
-	// FormerTarget is the advantage that we once aimed for, and missed. Only the manual uses it.
+	// FormerTarget is the advantage that we once aimed for, and missed. Only that page uses it.
 	FormerTarget float64
 	// Minimum is the smallest advantage that passes.
 	Minimum float64

@@ -1,0 +1,58 @@
+package main
+
+import "fmt"
+
+// sentence is a text with measured figures, for a page that has no room for a table. Each figure has the same source as
+// a cell in one of the tables, so the two cannot disagree.
+type sentence struct {
+	// text has a %s for each figure.
+	text    string
+	figures []line
+}
+
+// sentences has the sentences that a page can ask for, by name.
+var sentences = map[string]sentence{
+	"footprint-in-brief": {
+		text: "A program that only looks up owners has %s MB and links %s other modules; " +
+			"one with tables has %s MB and links %s.",
+		figures: []line{
+			{step: "footprint", system: "owners", metric: "binary", show: median},
+			{step: "footprint", system: "owners", metric: "other modules", show: median},
+			{step: "footprint", system: "table", metric: "binary", show: median},
+			{step: "footprint", system: "table", metric: "other modules", show: median},
+		},
+	},
+	"ratios-in-brief": {
+		text: "In separate runs, the table served %s times as many writes as etcd, and %s times as many reads.",
+		figures: []line{
+			{step: "loads", system: "table", metric: writeRate, show: rangeOfRatiosTo("etcd-batched")},
+			{step: "loads", system: "table", metric: readRate, show: rangeOfRatiosTo("etcd-batched")},
+		},
+	},
+	"one-caller": {
+		text:    "A single caller makes only %s writes a second, because each write waits for the disks.",
+		figures: []line{{step: "systems", system: "table", metric: "write, 1 caller: throughput", show: median}},
+	},
+	"scale-in-brief": {
+		text: "Among 100 nodes without data, a node learns the new primaries %s ms after the leader is killed, " +
+			"and uses %s %% of a core when idle.",
+		figures: []line{
+			{step: "scale-100", system: "100 nodes", metric: "failover of the leader", show: median},
+			{step: "scale-100", system: "100 nodes", metric: "idle CPU", show: median},
+		},
+	},
+}
+
+// render returns the sentence as one line. Unlike a table, it cannot omit a figure.
+func (s sentence) render(measured results) (string, error) {
+	var texts []any
+	for _, figure := range s.figures {
+		text := measured.figure(figure)
+		if text == "" {
+			return "", fmt.Errorf("the results lack %q of %s: run bench/report.sh %s",
+				figure.metric, figure.system, figure.step)
+		}
+		texts = append(texts, text)
+	}
+	return fmt.Sprintf(s.text, texts...) + "\n", nil
+}
