@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
-# Measures the figures of the manual. It writes bench/results/STEP.json for each step, and then the figures in README.md,
-# docs/benchmarks.md and bench/results/README.md.
+# Measures the figures of the manual. It writes bench/results/STEP.json for each step, and then the figures in
+# README.md, docs/benchmarks.md and bench/results/README.md.
 #
 #   bench/report.sh               # all steps, except those at the end that run only by name
 #   bench/report.sh loads ycsb    # some steps

@@ -36,6 +36,7 @@ func main() {
 			http.Error(w, err.Error(), http.StatusServiceUnavailable)
 			return
 		}
+		//#nosec G705 -- the ID of a partition has no part of the request
 		fmt.Fprintf(w, "%s; this node owns it: %t\n", partition.ID, ck.IsPrimary(partition))
 	})
 	ck.Mount(mux) // The handler shares HTTP_ADDR with the cluster's own API.
