@@ -206,12 +206,10 @@ func TestOptions_ConfigWithOnlySettingsMatchesAnyCluster(t *testing.T) {
 
 func TestConstants_MatchInternalValues(t *testing.T) {
 	got := []string{
-		string(Fence), string(Serve),
 		string(ProfileLocal), string(ProfileLAN), string(ProfileWAN),
 		string(HTTPPlain), string(HTTPS), string(HTTPSMutual),
 	}
 	want := []string{
-		string(config.Fence), string(config.Serve),
 		string(config.ProfileLocal), string(config.ProfileLAN), string(config.ProfileWAN),
 		string(config.HTTPPlain), string(config.HTTPS), string(config.HTTPSMutual),
 	}
@@ -268,8 +266,8 @@ func TestOptionsFromEnv_SetsFields(t *testing.T) {
 			Options{Config: &Config{ClusterName: "c", PartitionCount: 64, ReplicationFactor: 2, Hash: "md5"}},
 		},
 		"failover": {
-			[]string{"MIN_LEASE=50ms", "ON_QUORUM_LOSS=serve", "FORWARD_ONLY=true"},
-			Options{Failover: Failover{MinLease: 50 * time.Millisecond, OnQuorumLoss: Serve}, ForwardOnly: true},
+			[]string{"MIN_LEASE=50ms", "FORWARD_ONLY=true"},
+			Options{Failover: Failover{MinLease: 50 * time.Millisecond}, ForwardOnly: true},
 		},
 		"no crash links":  {[]string{"CRASH_LINKS_OFF=true"}, Options{Failover: Failover{CrashLinksOff: true}}},
 		"long withdrawal": {[]string{"WITHDRAW=1m"}, Options{Withdraw: time.Minute, ShutdownTimeout: 81 * time.Second}},
@@ -351,7 +349,7 @@ func TestOptionsFromEnv_NamesEveryBadVariable(t *testing.T) {
 		"NODE_NAME=" + long, "ZONE=" + long, "WEIGHT=99999999", "FORWARD_ONLY=y", "NON_VOTER=y", "WITHDRAW=-1s",
 		"LOG_LEVEL=loud", "CLUSTER_NAME=" + long, "PARTITION_COUNT=99999", "REPLICATION_FACTOR=99", "HASH=crc",
 		"ROLE_CHANGE_TIMEOUT=1ms", "CLUSTER_SECRET=s3cret", "SEQUENTIAL_START=y", "CRASH_LINKS_OFF=y",
-		"MIN_LEASE=1h", "ON_QUORUM_LOSS=pray", "TLS_CA=missing", "TLS_CERT=missing", "TLS_KEY=s3cret", "TLS_DOMAIN=a b",
+		"MIN_LEASE=1h", "TLS_CA=missing", "TLS_CERT=missing", "TLS_KEY=s3cret", "TLS_DOMAIN=a b",
 		"TLS_HTTP=yes", "GOSSIP_KEYS=s3cret!", "AUTH_TOKEN=s3cret", "AUTH_READS=y", "INSECURE=y", "ALLOWED_CIDRS=10",
 		`ROLES=[{"name":"app","tokens":["s3cret"]}]`, `CLIENT_LIMITS={"bytes":1}`, "TOTAL_CLIENT_LIMITS=5",
 	}
@@ -361,6 +359,7 @@ func TestOptionsFromEnv_NamesEveryBadVariable(t *testing.T) {
 		`ROLES=[{"s3cret":"app"}]`, `ROLES=[{"name":"app","grants":[{"table":"kv","prefx":"a/"}]}]`,
 		"CLUSTER_SECRET_FILE=s3cret", "CLUSTER_SECRET_FILE="+fileWith(t, "s3cret"),
 		"HTTP_NAMES=*.example.com", "HTTP_NAMES=https://a.example", "HTTP_NAMES=a.example b.example",
+		"ON_QUORUM_LOSS=serve",
 	) {
 		check(pair)
 	}

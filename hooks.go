@@ -47,9 +47,9 @@ func (c *ClusterKit) OnPartitionChange(f func(partitionID string, copyFrom *Node
 // hook's error contains that one and wraps no other, Health reports it, and the move continues, so demote a store
 // first. If the hooks of two nodes call each other's partitions, the move may never finish.
 //
-// A primary that is cut off gets RoleRevoked when its jobs end (see Failover.RideThrough), unless it
-// may serve without a quorum. It gets another transition when it reaches the cluster again. A node
-// that stops revokes its remaining primaries, and gives those calls one attempt and 1.5 s in total.
+// A primary that is cut off gets RoleRevoked when its jobs end (see Failover.RideThrough). It gets
+// another transition when it reaches the cluster again. A node that stops revokes its remaining
+// primaries, and gives those calls one attempt and 1.5 s in total.
 //
 // Calls for one partition run one at a time, and calls for different partitions run concurrently.
 // The hook may block. Its context is canceled when the transition is superseded or the node stops.

@@ -277,28 +277,7 @@ type Failover struct {
 	// see MinLease. Set it only if a transparent proxy between the nodes terminates connections
 	// and spoofs the addresses and ports of both ends. Other proxies and firewalls are harmless.
 	CrashLinksOff bool
-	// OnQuorumLoss selects how the node behaves without a lease, that is, while it cannot reach
-	// a Raft quorum. Default: Fence.
-	OnQuorumLoss QuorumLoss
 }
-
-// QuorumLoss selects how a primary behaves while it has no lease.
-type QuorumLoss string
-
-const (
-	// Fence makes IsPrimary return false while the node has no lease. A partitioned node
-	// therefore stops acting as the primary before its replacement starts. Use it when two
-	// concurrent primaries would be unsafe.
-	Fence QuorumLoss = "fence"
-	// Serve lets the node continue with the last topology that it applied. During a network
-	// partition, two nodes may act as the primary of one partition, with different epochs.
-	//
-	// Reads continue, and may be stale. A write that waits for an unreachable replica still fails,
-	// because only a quorum can remove that replica from the in-sync set. Table writes and
-	// MarkOutOfSync therefore fail. Use Serve for caches that do not wait for replicas.
-	// docs/guarantees.md has the details.
-	Serve QuorumLoss = "serve"
-)
 
 // Profile selects gossip timeouts for a type of network.
 type Profile string
@@ -504,7 +483,6 @@ func internalOptions(o Options) config.Options {
 		GossipKeys:      o.Security.GossipKeys,
 		AllowedCIDRs:    o.Security.AllowedCIDRs,
 		Insecure:        o.Security.Insecure,
-		OnQuorumLoss:    config.QuorumLoss(o.Failover.OnQuorumLoss),
 		AuthToken:       o.Security.AuthToken,
 		Authorize:       o.Security.Authorize,
 		HTTPNames:       o.Security.HTTPNames,

@@ -64,7 +64,7 @@ func (c *ClusterKit) GetNodes(p *Partition) []Node {
 
 // IsPrimary reports whether this node owns the partition now. That requires that this incarnation
 // of the node is the committed primary, that no move has revoked the role, and that the node holds
-// a lease. IsPrimary is true on at most one node, unless Failover.OnQuorumLoss is Serve.
+// a lease. IsPrimary is true on at most one node.
 //
 // The process may be paused right after the call and lose the partition. To be safe, use Write, and
 // send its FencingToken with each write. IsPrimary takes no lock and does not allocate.

@@ -109,8 +109,7 @@ func (c *ClusterKit) Route(
 //     does not wait for the job to return, and starts at least 100 ms after the cancellation.
 //   - The partition gets a new epoch on the same node, as in a split. The job restarts after it has returned.
 //
-// A paused process observes the cancellation late, so protect side effects with the token. If
-// Failover.OnQuorumLoss is Serve, a job also keeps running on a node in a network partition.
+// A paused process observes the cancellation late, so protect side effects with the token.
 //
 // If job returns an error or panics, the node logs that and calls it again, after a backoff that grows from
 // 100 ms to 30 s. If it returns nil, it runs again only after one of the cases above. A job that keeps failing

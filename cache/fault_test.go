@@ -33,9 +33,9 @@ func TestInvalidate_HoldsWhenAPartitionMovesAwayAndBack(t *testing.T) {
 	})
 }
 
-func TestInvalidate_HoldsOnAnIsolatedOwnerThatKeepsServing(t *testing.T) {
+func TestInvalidate_HoldsOnAnIsolatedOwner(t *testing.T) {
 	inBubble(t, func(t *testing.T) {
-		c := newCluster(t, testOptions, countingLoader(0), serveWithoutQuorum)
+		c := newCluster(t, testOptions, countingLoader(0))
 		key := keyOwnedBy(t, c.Node(0))
 		c.expect(1, key, 1)
 		c.Partition(0)

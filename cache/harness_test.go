@@ -33,8 +33,6 @@ func newCluster[V any](
 	return cluster[V]{clustertest.NewCluster(t, 3, setup, options...), t}
 }
 
-func serveWithoutQuorum(_ int, o *clusterkit.Options) { o.Failover.OnQuorumLoss = clusterkit.Serve }
-
 // countingLoader returns a loader whose value is the number of its call, starting at 1.
 func countingLoader(duration time.Duration) func(context.Context, string) (int64, error) {
 	var calls atomic.Int64

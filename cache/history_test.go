@@ -12,7 +12,6 @@ import (
 	"github.com/anishathalye/porcupine"
 
 	"github.com/skshohagmiah/clusterkit"
-	"github.com/skshohagmiah/clusterkit/clustertest"
 	"github.com/skshohagmiah/clusterkit/internal/testutil/bubble"
 	"github.com/skshohagmiah/clusterkit/internal/testutil/leasetest"
 	"github.com/skshohagmiah/clusterkit/internal/testutil/simnet"
@@ -181,11 +180,7 @@ func testHistoriesNoGetReturnsAnInvalidatedValue(t *testing.T, minLease time.Dur
 			t.Parallel()
 			h := &history{byKey: make(map[string][]porcupine.Operation)}
 			bubble.Test(t, func(t *testing.T) {
-				options := []clustertest.Option{withLease}
-				if seed%2 == 1 {
-					options = append(options, serveWithoutQuorum)
-				}
-				c := newCluster(t, testOptions, h.load, options...)
+				c := newCluster(t, testOptions, h.load, withLease)
 				defer h.startCallers(c, seed)()
 				injectFaults(c, rand.New(rand.NewPCG(seed, 0)))
 			})

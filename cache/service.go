@@ -132,8 +132,8 @@ func (r route) refusal() response {
 
 // locate returns the route of a key. If it names this node, no later term had begun when locate was called.
 //
-// It checks the lease itself, because with clusterkit.Serve a node stays the primary without one. That check comes
-// first: a lease for the current registration proves that later lookups include every failover of this node.
+// It checks the lease first, because a lease for the current registration proves that later lookups include every
+// failover of this node.
 func (s *service) locate(key string) route {
 	if s.tasks.Err() != nil {
 		return route{}

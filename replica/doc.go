@@ -28,8 +28,8 @@
 //
 // Operations on one key are linearizable, and transactions are serializable. A write is acknowledged when it is
 // on the disk of every in-sync replica of its partition. With clusterkit.StorageVolatile it is in their memory
-// instead. [Table.GetStale] and [Options].PrimaryOnly give weaker guarantees, and clusterkit.Failover.OnQuorumLoss
-// must not be Serve. The package retries through failovers, and a retry never applies a write twice.
+// instead. [Table.GetStale] and [Options].PrimaryOnly give weaker guarantees. The package retries through failovers,
+// and a retry never applies a write twice.
 //
 // A write that fails with [ErrUnavailable] had no effect. A write that fails with [ErrUnknown] may have taken
 // effect. Use [WithIdempotencyKey] to repeat it safely.

@@ -15,7 +15,6 @@ import (
 	"github.com/skshohagmiah/clusterkit"
 	"github.com/skshohagmiah/clusterkit/client"
 	"github.com/skshohagmiah/clusterkit/internal/auth/access"
-	"github.com/skshohagmiah/clusterkit/topology"
 )
 
 func TestReturnRevision_IsZeroWithoutAChange(t *testing.T) {
@@ -238,80 +237,4 @@ func TestManyPartitions_DoNotWaitForEachOther(t *testing.T) {
 		_, err := jobs.Parked(l.ctx)
 		must(l.T, err)
 	})
-}
-
-func TestServeMode_KeepsReadsAndUnreplicatedWrites(t *testing.T) {
-	t.Parallel()
-	for name, test := range map[string]struct {
-		volatile bool
-		replicas int
-	}{
-		"durable":     {replicas: 3},
-		"volatile":    {replicas: 3, volatile: true},
-		"one replica": {replicas: 1, volatile: true},
-	} {
-		t.Run(name, func(t *testing.T) {
-			var views *Table[string] // Node 3 starts last.
-			config := apiConfig{
-				volatile: test.volatile,
-				adjust: func(o *clusterkit.Options) {
-					o.Failover.OnQuorumLoss = clusterkit.Serve
-					o.Config.ReplicationFactor = test.replicas
-				},
-				declare: func(node *clusterkit.ClusterKit) {
-					views = New[string](node, "views", Options{PrimaryOnly: true})
-				},
-			}
-			runAPI(t, config, func(l *apiLab) { checkServeMode(l, views, test.replicas > 1) })
-		})
-	}
-}
-
-// checkServeMode isolates node 3, whose PrimaryOnly table is views.
-func checkServeMode(l *apiLab, views *Table[string], replicated bool) {
-	isolated, own, foreign := l.on(3), l.keyOn(3), l.keyOn(1)
-	must(l.T, isolated.numbers.Set(l.ctx, own, 1))
-	for _, other := range []int{1, 2} {
-		l.Net.Cut(nodeIP(3), nodeIP(other))
-		l.Net.Cut(nodeIP(other), nodeIP(3))
-	}
-	l.Await(time.Minute, "both sides notice the network partition", func() bool {
-		return l.kit(3).Health().Has(topology.ProblemNoQuorum) && !l.kit(1).Snapshot().Active("node-3")
-	})
-
-	l.wantNumber(isolated, own, 1)
-	_, err := isolated.numbers.Get(l.timeout(time.Second), foreign)
-	wantError(l.T, err, ErrUnavailable)
-	must(l.T, l.kit(3).Read(l.ctx, own, func(*clusterkit.Partition) error { return nil }))
-	must(l.T, l.kit(3).Write(l.ctx, own, func(context.Context, clusterkit.FencingToken) error { return nil }))
-	dropReplicas := func(ctx context.Context, token clusterkit.FencingToken) (err error) {
-		for _, replica := range l.kit(3).GetReplicas(l.kit(3).Snapshot().Partitions[token.Partition]) {
-			err = errors.Join(err, l.kit(3).MarkOutOfSync(ctx, token, replica.ID))
-		}
-		return err
-	}
-	if err := l.kit(3).Write(l.timeout(2*time.Second), own, dropReplicas); (err != nil) != replicated {
-		l.T.Errorf("a Write that calls MarkOutOfSync for each replica returned %v", err)
-	}
-	setErr := isolated.numbers.Set(l.timeout(time.Second), own, 2)
-	must(l.T, views.Set(l.ctx, own, padded("", 900<<10)))
-	must(l.T, views.Set(l.ctx, own, padded("", 200<<10)))
-	backlogErr := views.Set(l.timeout(time.Second), own, "last")
-	if !replicated {
-		must(l.T, errors.Join(setErr, backlogErr))
-		l.Net.Heal()
-		l.wantNumber(l.on(1), own, 2)
-		return
-	}
-	wantError(l.T, setErr, ErrUnknown)
-	wantError(l.T, backlogErr, ErrUnavailable, ErrOverloaded)
-
-	must(l.T, l.on(1).numbers.Set(l.ctx, own, 3))
-	l.wantNumber(isolated, own, 1)
-	l.Net.Heal()
-	l.Await(time.Minute, "node 3 has returned", func() bool { return l.kit(1).Snapshot().Active("node-3") })
-	l.Healthy()
-	l.wantNumber(isolated, own, 3)
-	_, err = views.Get(l.ctx, own)
-	wantError(l.T, err, ErrNotFound)
 }

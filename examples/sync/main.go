@@ -37,9 +37,7 @@ func run(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	if err := mapstore.Configure(&options); err != nil {
-		return err
-	}
+	mapstore.Configure(&options)
 	server, err := kvapi.NewServer(&options)
 	if err != nil {
 		return err

@@ -91,10 +91,8 @@ func (m *Manager) Init(lifetime context.Context, config Config) {
 type Process struct {
 	// Incarnation distinguishes this process from earlier processes of the same node.
 	Incarnation uint64
-	// Leases holds the node's lease. If it is nil, ownership does not depend on a lease.
+	// Leases holds the node's lease.
 	Leases *lease.Leases
-	// TrustStoredTopology makes lookups use a topology before the process has registered in it.
-	TrustStoredTopology bool
 }
 
 // Publish makes t visible to lookups. The topology must be bootstrapped. Publish fails only if
@@ -166,7 +164,7 @@ func (m *Manager) Registration() uint64 {
 }
 
 // HasRequiredLease reports whether a topology is published and the node holds the lease that it
-// needs to act as a primary. A process that was published without Leases needs none.
+// needs to act as a primary.
 func (m *Manager) HasRequiredLease() bool {
 	v := m.view.Load()
 	return v != nil && v.hasLease()

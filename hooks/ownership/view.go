@@ -28,8 +28,7 @@ type view struct {
 	// registration is the log index at which this process became active, or 0 if it is not active.
 	// A lease is valid only if the leader granted it for this registration.
 	registration uint64
-	// leases is nil if primaries keep serving without a lease.
-	leases *lease.Leases
+	leases       *lease.Leases
 	// confirmed is false until this process has registered for the first time. Until then the
 	// topology comes from disk, and its node states and primaries may be stale.
 	confirmed bool
@@ -68,7 +67,7 @@ func newView(t *topology.Topology, prev *view, nodeID string, process Process) (
 	if n := t.Node(nodeID); n != nil && n.State == topology.NodeActive && n.Incarnation == process.Incarnation {
 		v.registration = n.StateIndex
 	}
-	v.confirmed = process.TrustStoredTopology || v.registration != 0 || (prev != nil && prev.confirmed)
+	v.confirmed = v.registration != 0 || (prev != nil && prev.confirmed)
 	if !v.confirmed {
 		v.confirmedTopology = t.Unconfirmed()
 	}
@@ -108,7 +107,7 @@ func (v *view) forStore(generation uint64) *view {
 	}
 	fenced := *v
 	fenced.registration = 0
-	fenced.leases = new(lease.Leases) // This also stops a node that serves without a quorum.
+	fenced.leases = new(lease.Leases)
 	return &fenced
 }
 
@@ -174,18 +173,18 @@ func (v *view) predatesSplit(version uint64) bool { return version < v.topology.
 // hasLease reports whether this node may act on the view now. A lease for a different registration
 // does not count, because the view may predate a failover that this node has not applied yet.
 func (v *view) hasLease() bool {
-	return v.leases == nil || v.leases.Valid(v.registration)
+	return v.leases.Valid(v.registration)
 }
 
 // hasLeaseOrGap is like hasLease, but is also true while the node expects the late renewal of a short lease.
 func (v *view) hasLeaseOrGap() bool {
-	return v.leases == nil || v.leases.IsValidOrInGap(v.registration)
+	return v.leases.IsValidOrInGap(v.registration)
 }
 
 // allowsWork reports whether running jobs and requests may continue. They outlast the lease by Failover.RideThrough,
 // so that the election of a Raft leader does not interrupt them.
 func (v *view) allowsWork() bool {
-	return v.leases == nil || v.leases.AllowsWork(v.registration)
+	return v.leases.AllowsWork(v.registration)
 }
 
 // mayBegin reports whether a workload may begin in a partition of which this node is the primary. New work needs the

@@ -112,10 +112,6 @@ func New(o Options) (*Config, error) {
 	if !slices.Contains([]Profile{ProfileLocal, ProfileLAN, ProfileWAN}, c.Profile) {
 		reject("Failover.Profile %q: use local, lan or wan", o.Profile)
 	}
-	c.OnQuorumLoss = cmp.Or(o.OnQuorumLoss, Fence)
-	if c.OnQuorumLoss != Fence && c.OnQuorumLoss != Serve {
-		reject("Failover.OnQuorumLoss %q: use fence or serve", o.OnQuorumLoss)
-	}
 	if c.Clock == nil {
 		c.Clock = lease.BootClock()
 	}

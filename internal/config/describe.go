@@ -18,8 +18,8 @@ func (c *Config) Describe() map[string]any {
 		"HealAfter": c.HealAfter.String(), "MinLease": c.MinLease.String(), "RideThrough": c.RideThrough.String(),
 		"Withdraw": c.Withdraw.String(), "ShutdownTimeout": c.ShutdownTimeout.String(),
 		"MinCopyTime": c.MinCopyTime.String(), "SlowStoreThreshold": c.SlowStoreThreshold.String(),
-		"RoleChangeTimeout": c.RoleChangeTimeout.String(), "OnQuorumLoss": c.OnQuorumLoss,
-		"Profile": c.Profile, "CrashLinksOff": c.CrashLinksOff, "Insecure": c.Insecure, "AuthReads": c.AuthReads,
+		"RoleChangeTimeout": c.RoleChangeTimeout.String(), "Profile": c.Profile,
+		"CrashLinksOff": c.CrashLinksOff, "Insecure": c.Insecure, "AuthReads": c.AuthReads,
 		"AllowedCIDRs": c.AllowedCIDRs, "HTTPNames": c.HTTPNames, "TrustedOrigins": c.TrustedOrigins,
 		"ClientLimits": c.ClientLimits, "TotalClientLimits": c.TotalClientLimits, "ForwardServices": c.ForwardServices,
 

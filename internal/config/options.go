@@ -56,7 +56,6 @@ type Options struct {
 	GossipKeys      [][]byte
 	AllowedCIDRs    []string
 	Insecure        bool
-	OnQuorumLoss    QuorumLoss
 	AuthToken       string
 	Authorize       func(*http.Request) error
 	HTTPNames       []string
@@ -76,15 +75,6 @@ type Options struct {
 	MinCopyTime        time.Duration
 	RoleChangeTimeout  time.Duration
 }
-
-// QuorumLoss selects how a primary behaves without a lease. See clusterkit.QuorumLoss.
-type QuorumLoss string
-
-// The values of QuorumLoss.
-const (
-	Fence QuorumLoss = "fence"
-	Serve QuorumLoss = "serve"
-)
 
 // Profile selects gossip timeouts for a type of network. See clusterkit.Profile.
 type Profile string

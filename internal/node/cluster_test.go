@@ -21,6 +21,7 @@ import (
 	"github.com/skshohagmiah/clusterkit/http/httpjson"
 	"github.com/skshohagmiah/clusterkit/internal/config"
 	"github.com/skshohagmiah/clusterkit/internal/topology"
+	"github.com/skshohagmiah/clusterkit/raftstore/lease"
 	public "github.com/skshohagmiah/clusterkit/topology"
 )
 
@@ -116,7 +117,8 @@ func TestRestart_ReportsStoredTopologyAsUnknown(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		if err := node.Ownership.Publish(topo, ownership.Process{Incarnation: tc.incarnation}); err != nil {
+		process := ownership.Process{Incarnation: tc.incarnation, Leases: new(lease.Leases)}
+		if err := node.Ownership.Publish(topo, process); err != nil {
 			t.Fatal(err)
 		}
 		if got := node.Ownership.Lookups().GetNodes(p.Public()); len(got) != tc.wantNodes {

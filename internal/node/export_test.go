@@ -31,6 +31,7 @@ var (
 
 	CreateOnLoopback        = create
 	StartOnLoopback         = start
+	WithTopology            = nodeWithTopology
 	Healthy                 = healthy
 	AwaitTopology           = awaitTopology
 	AwaitCondition          = awaitCondition

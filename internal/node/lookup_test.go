@@ -12,10 +12,11 @@ import (
 	"github.com/skshohagmiah/clusterkit/internal/config"
 	"github.com/skshohagmiah/clusterkit/internal/topology"
 	"github.com/skshohagmiah/clusterkit/raftstore/fsm"
+	"github.com/skshohagmiah/clusterkit/raftstore/lease"
 	public "github.com/skshohagmiah/clusterkit/topology"
 )
 
-// nodeWithTopology returns an unstarted node that has applied a topology of three nodes.
+// nodeWithTopology returns an unstarted node that has applied a topology of three nodes. It has no lease.
 func nodeWithTopology(tb testing.TB, partitions int) *Node {
 	tb.Helper()
 	topo := &topology.Topology{}
@@ -45,7 +46,8 @@ func nodeWithTopology(tb testing.TB, partitions int) *Node {
 	if err != nil {
 		tb.Fatal(err)
 	}
-	if err := node.Ownership.Publish(topo, ownership.Process{Incarnation: 1}); err != nil {
+	withoutLease := ownership.Process{Incarnation: 1, Leases: new(lease.Leases)}
+	if err := node.Ownership.Publish(topo, withoutLease); err != nil {
 		tb.Fatal(err)
 	}
 	return node
@@ -84,40 +86,6 @@ func TestLookup_UnknownPartition(t *testing.T) {
 			l.IsReplica(p) {
 			t.Errorf("%+v: a lookup returned a result without a topology", p)
 		}
-	}
-}
-
-func TestIsPrimary_FalseOnceRoleMoveStarts(t *testing.T) {
-	t.Parallel()
-	node := nodeWithTopology(t, 3)
-	topo := node.Topology()
-	p := topo.Partitions[0].Public()
-	topo, _ = fsm.Apply(topo, 100, fsm.Entry{Commands: []fsm.Command{
-		fsm.Ack{
-			Partition: 0, Node: "node-2", Incarnation: 1, Session: topo.Partitions[0].Replica("node-2").Session,
-			Step: fsm.AckCopied,
-		},
-	}})
-	if !node.Ownership.Lookups().IsPrimary(p) {
-		t.Fatal("node-1 should lead partition-0")
-	}
-	topo, out := fsm.Apply(topo, 101, fsm.Entry{Commands: []fsm.Command{
-		fsm.MoveStart{Partition: 0, Version: 100, From: "node-1", To: "node-2", RoleOnly: true},
-	}})
-	if !out[0].Changed() {
-		t.Fatal(out[0].Reason)
-	}
-	other := topo.Partitions[1].Public()
-	wasPrimary, wasReplica := node.Ownership.Lookups().IsPrimary(other), node.Ownership.Lookups().IsReplica(other)
-	if err := node.Ownership.Publish(topo, ownership.Process{Incarnation: 1}); err != nil {
-		t.Fatal(err)
-	}
-	if node.Ownership.Lookups().IsPrimary(p) || node.Ownership.Lookups().IsReplica(p) {
-		t.Error("the node still reports a role after its primary role was revoked")
-	}
-	if node.Ownership.Lookups().IsPrimary(other) != wasPrimary ||
-		node.Ownership.Lookups().IsReplica(other) != wasReplica {
-		t.Error("another partition changed")
 	}
 }
 

@@ -377,12 +377,7 @@ func (m *member) connectPlanner() {
 
 // newPublisher connects Raft to the lookups and the hooks.
 func (n *Node) newPublisher(m *member) *publish.Publisher {
-	process := ownership.Process{Incarnation: m.record.Incarnation}
-	if n.config.OnQuorumLoss == config.Serve {
-		process.TrustStoredTopology = true
-	} else {
-		process.Leases = m.leases
-	}
+	process := ownership.Process{Incarnation: m.record.Incarnation, Leases: m.leases}
 	return &publish.Publisher{
 		Self: &m.record, Store: m.store, Identity: n.identity, Peers: m.peers, Ownership: m.ownership,
 		Process: process, History: &n.history, Splitter: &n.Splitter, TableService: n.Stores.attachedTables(),

@@ -193,9 +193,7 @@ func TestReportDataLoss_FailsTheWriteThatReports(t *testing.T) {
 func TestReportDataLoss_StopsServingWithoutAQuorum(t *testing.T) {
 	t.Parallel()
 	bubble.Test(t, func(t *testing.T) {
-		c := newSidecarCluster(t, nil, func(_ int, o *clusterkit.Options) {
-			o.Failover.OnQuorumLoss = clusterkit.Serve
-		})
+		c := newSidecarCluster(t, nil)
 		key := c.keyOwnedBy(1)
 		c.Partition(1)
 		ctx, cancel := context.WithTimeout(t.Context(), time.Millisecond)
@@ -303,7 +301,7 @@ func TestReportDataLoss_StopsRoutes(t *testing.T) {
 		routes := map[string]http.Handler{}
 		c := newSidecarCluster(t, func(ck *clusterkit.ClusterKit, _ *sidecar) {
 			routes[ck.GetMyNodeID()] = ck.Route("get", queryKey, http.NotFoundHandler())
-		}, func(_ int, o *clusterkit.Options) { o.Failover.OnQuorumLoss = clusterkit.Serve })
+		})
 		target := "/?key=" + c.keyOwnedBy(1)
 		call := func() int {
 			response := httptest.NewRecorder()

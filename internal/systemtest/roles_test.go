@@ -319,23 +319,15 @@ func TestTransition_RevokedWithoutQuorum(t *testing.T) {
 }
 
 func TestTransition_ToleratedLossOfLeaseDemotesNothing(t *testing.T) {
-	serve := func(_ int, o *clusterkit.Options) { o.Failover.OnQuorumLoss = clusterkit.Serve }
-	for name, test := range map[string]struct {
-		isolated int
-		options  []clustertest.Option
-	}{"election": {0, nil}, "serving without a quorum": {1, []clustertest.Option{serve}}} {
-		t.Run(name, func(t *testing.T) {
-			bubble.Test(t, func(t *testing.T) {
-				c := newRoleCluster(t, 3, test.options...)
-				c.App(1).demotions.Store(0)
-				c.Partition(test.isolated)
-				time.Sleep(10 * time.Second)
-				if count := c.App(1).demotions.Load(); count > 0 {
-					t.Errorf("%d stores were demoted", count)
-				}
-			})
-		})
-	}
+	bubble.Test(t, func(t *testing.T) {
+		c := newRoleCluster(t, 3)
+		c.App(1).demotions.Store(0)
+		c.Partition(0) // The others elect a new Raft leader.
+		time.Sleep(10 * time.Second)
+		if count := c.App(1).demotions.Load(); count > 0 {
+			t.Errorf("%d stores were demoted", count)
+		}
+	})
 }
 
 func TestTransition_StopRevokesWithoutSuccessor(t *testing.T) {

@@ -64,7 +64,6 @@ type OwnStore interface {
 type Liveness interface {
 	// WorkRemaining returns how long the work of a registration, which is a Node.StateIndex, may continue: until
 	// Failover.RideThrough after the node's lease. It is 0 once the node knows that the registration has ended.
-	// The result does not depend on OnQuorumLoss.
 	WorkRemaining(registration uint64) time.Duration
 	// HasCurrentLease reports whether the node has a lease for the registration in the node's topology.
 	// It usually needs no system call.

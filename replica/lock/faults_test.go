@@ -26,27 +26,22 @@ func TestMemberFailure_ReleasesLocksAfterTheirContextsEnd(t *testing.T) {
 			c.Cut(node, other)
 		}
 	}
-	for name, test := range map[string]struct {
-		fail         func(c testCluster, node int)
-		onQuorumLoss clusterkit.QuorumLoss
-	}{
-		"network partition":      {fail: isolate},
-		"one-way partition":      {fail: dropOutput},
-		"serving without quorum": {fail: isolate, onQuorumLoss: clusterkit.Serve},
-		"stop":                   {fail: testCluster.stop},
+	for name, fail := range map[string]func(c testCluster, node int){
+		"network partition": isolate,
+		"one-way partition": dropOutput,
+		"stop":              testCluster.stop,
 	} {
 		// Node 1 is the Raft leader, and node 2 is the lock's primary.
 		for node := 1; node <= 3; node++ {
 			t.Run(fmt.Sprint(name, "/", node), func(t *testing.T) {
-				adjust := func(o *clusterkit.Options) { o.Failover.OnQuorumLoss = test.onQuorumLoss }
-				runWith(t, 3, adjust, func(t *testing.T, c testCluster) {
+				run(t, 3, func(t *testing.T, c testCluster) {
 					name := c.nameOn(2)
 					held := c.take(c.on(node), name, longTTL)
 					c.enqueue(c.on(node), name, longTTL)
 					waiter := c.enqueue(c.on(node%3+1), name, longTTL)
 					var fault sync.WaitGroup
 					defer fault.Wait()
-					fault.Go(func() { test.fail(c, node) })
+					fault.Go(func() { fail(c, node) })
 					c.succeed(held, waiter, 8*time.Second)
 					c.expect(context.Cause(held.Context()), ErrLost)
 				})

@@ -17,7 +17,7 @@ func TestScenarios_AreWellFormed(t *testing.T) {
 			t.Errorf("%q is a duplicate or incomplete", s.name)
 		}
 		seen[s.name] = true
-		if !s.exclusive && (s.env != nil || s.smallDisks || s.caughtBy != "") {
+		if !s.exclusive && (s.smallDisks || s.caughtBy != "") {
 			t.Errorf("%s changes its cluster, so it must be exclusive", s.name)
 		}
 	}

@@ -167,7 +167,6 @@ func (r *runner) startCluster(ctx context.Context, s scenario) (err error) {
 		},
 	}
 	maps.Copy(spec.Env, r.nodeEnv)
-	maps.Copy(spec.Env, s.env)
 	r.ledger = check.NewLedger()
 	r.uses = 0
 	ctx, cancel := context.WithTimeout(ctx, time.Minute)

@@ -27,16 +27,17 @@ type scenario struct {
 	// tool names a program without which the scenario is skipped.
 	tool string
 
-	// exclusive gives the scenario a new cluster, which no other scenario uses. The fields env and
-	// smallDisks require it. smallDisks gives each node a file system of its own.
+	// exclusive gives the scenario a new cluster, which no other scenario uses. The field smallDisks
+	// requires it, and gives each node a file system of its own.
 	exclusive, smallDisks bool
-	env                   map[string]string
 	tls                   bool
 
 	// caughtBy marks a mutant, which passes only if the named check fails.
 	caughtBy string
 	// falseAcks records failed writes as acknowledged. skipHealing leaves the fault in place.
 	falseAcks, skipHealing bool
+	// staleClaims records a node without a lease as the primary of the partitions that it had before.
+	staleClaims bool
 }
 
 const unlimited = math.MaxUint64
@@ -183,9 +184,8 @@ var repairScenarios = []scenario{
 
 // mutants break the cluster, the clients or the harness on purpose, to show that the checks can fail.
 var mutants = []scenario{
-	{name: "mutant-serve", summary: "isolate a leader that serves without a lease", quick: true,
-		run: cutLeader, maxEpochs: unlimited, exclusive: true,
-		caughtBy: "primaries", env: map[string]string{"ON_QUORUM_LOSS": "serve"}},
+	{name: "mutant-stale-claim", summary: "let an isolated leader claim its partitions without a lease", quick: true,
+		run: cutLeader, maxEpochs: unlimited, exclusive: true, caughtBy: "primaries", staleClaims: true},
 	{name: "mutant-false-ack", summary: "record failed writes as acknowledged", quick: true,
 		run: writeToIsolatedLeader, maxEpochs: unlimited, exclusive: true, caughtBy: "history", falseAcks: true},
 	{name: "mutant-unhealed", summary: "never heal a network partition", quick: true,

@@ -51,7 +51,11 @@ type trial struct {
 func (t *trial) execute(keyPrefix string) {
 	observing, stopObserving := context.WithCancel(t.ctx)
 	var observer sync.WaitGroup
-	observer.Go(func() { t.ledger.Observe(observing, t.Cluster) })
+	ask := check.GetOwnership
+	if t.staleClaims {
+		ask = withStaleClaims(ask)
+	}
+	observer.Go(func() { t.ledger.Observe(observing, t.Cluster, ask) })
 	defer observer.Wait()
 	defer stopObserving()
 	t.clients = startClients(t.ctx, t.Cluster, keyPrefix, t.rng.Uint64(), t.falseAcks)
@@ -79,6 +83,23 @@ func (t *trial) execute(keyPrefix string) {
 	t.clients.Stop()
 	t.Spec.Network.Heal() // the final reads need a quorum, even with skipHealing
 	t.checkSafety(epochsBefore)
+}
+
+// withStaleClaims imitates nodes that keep serving without a lease: a node that claims no partition repeats its
+// last claim instead.
+func withStaleClaims(ask check.OwnershipFunc) check.OwnershipFunc {
+	var mu sync.Mutex
+	lastClaims := make(map[*cluster.Node]map[string]uint64)
+	return func(ctx context.Context, n *cluster.Node) (check.Ownership, error) {
+		ownership, err := ask(ctx, n)
+		mu.Lock()
+		defer mu.Unlock()
+		if len(ownership.Primaries) > 0 {
+			lastClaims[n] = ownership.Primaries
+		}
+		ownership.Primaries = lastClaims[n]
+		return ownership, err
+	}
 }
 
 func (t *trial) checkSafety(epochsBefore uint64) {

@@ -2,7 +2,6 @@ package mapstore
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"hash/fnv"
 	"maps"
@@ -16,14 +15,10 @@ import (
 type OpenFunc func(ctx context.Context, ck *clusterkit.ClusterKit) (API, error)
 
 // Configure declares that a map ends with its process, so that the cluster does not count on the replicas of a node
-// that restarts. It returns an error if the options contradict that.
-func Configure(options *clusterkit.Options) error {
+// that restarts.
+func Configure(options *clusterkit.Options) {
 	options.Storage = clusterkit.StorageVolatile
 	options.MinCopyTime = -1 // The hooks of the examples copy before they return.
-	if options.Failover.OnQuorumLoss == clusterkit.Serve {
-		return errors.New("ON_QUORUM_LOSS would let a restarted node serve its empty map: unset it")
-	}
-	return nil
 }
 
 // API serves /kv/set, /kv/get, /kv/delete and /kv/stats. It implements kvapi.Store.

@@ -114,9 +114,5 @@ func (c Cluster) Merge(node int, p *clusterkit.Partition, records ...wire.Record
 	return all
 }
 
-// AsInMain is a clustertest.Option that configures a node as the examples' programs do. It panics if they would exit.
-func AsInMain(_ int, options *clusterkit.Options) {
-	if err := mapstore.Configure(options); err != nil {
-		panic(err)
-	}
-}
+// AsInMain is a clustertest.Option that configures a node as the examples' programs do.
+func AsInMain(_ int, options *clusterkit.Options) { mapstore.Configure(options) }

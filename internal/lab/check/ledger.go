@@ -143,19 +143,19 @@ func (l *Ledger) Err() error {
 }
 
 // Observe feeds the ledger from all nodes, including those added later, until ctx ends.
-// The nodes must serve /kv/primaries, as examples/tableserver does.
-func (l *Ledger) Observe(ctx context.Context, c *cluster.Cluster) {
+// It calls ask for the claims of a node.
+func (l *Ledger) Observe(ctx context.Context, c *cluster.Cluster, ask OwnershipFunc) {
 	var observers sync.WaitGroup
 	defer observers.Wait()
 	for observed := 0; ctx.Err() == nil; _ = cluster.Sleep(ctx, claimInterval) {
 		for _, n := range c.Nodes()[observed:] {
 			observed++
-			observers.Go(func() { l.observeNode(ctx, n) })
+			observers.Go(func() { l.observeNode(ctx, n, ask) })
 		}
 	}
 }
 
-func (l *Ledger) observeNode(ctx context.Context, n *cluster.Node) {
+func (l *Ledger) observeNode(ctx context.Context, n *cluster.Node, ask OwnershipFunc) {
 	var version uint64
 	for cluster.Sleep(ctx, claimInterval) == nil {
 		pid := n.PID()
@@ -163,7 +163,7 @@ func (l *Ledger) observeNode(ctx context.Context, n *cluster.Node) {
 			continue
 		}
 		sent := time.Now()
-		ownership, err := GetOwnership(ctx, n)
+		ownership, err := ask(ctx, n)
 		if err != nil || n.PID() != pid {
 			continue // the response cannot be attributed to one process
 		}
@@ -183,7 +183,11 @@ type Ownership struct {
 	Primaries map[string]uint64
 }
 
+// OwnershipFunc is [GetOwnership], or a mutant of it. It must be safe for concurrent use.
+type OwnershipFunc func(context.Context, *cluster.Node) (Ownership, error)
+
 // GetOwnership asks a node for the partitions of which it is primary, with a timeout of 1 s.
+// The node must serve /kv/primaries, as examples/tableserver does.
 func GetOwnership(ctx context.Context, n *cluster.Node) (Ownership, error) {
 	ctx, cancel := context.WithTimeout(ctx, time.Second)
 	defer cancel()

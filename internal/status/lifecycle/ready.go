@@ -95,7 +95,7 @@ func (r *Readiness) Checks() []ckhttp.Check {
 	current := r.Tracker.State()
 	t := r.Ownership.Topology()
 	peers := r.Peers()
-	serving := t.Bootstrapped() && (r.Peers().HasQuorum() || r.Config.OnQuorumLoss == config.Serve)
+	serving := t.Bootstrapped() && peers.HasQuorum()
 	return []ckhttp.Check{
 		r.memberCheck(current, peers), leaderCheck(peers, serving), r.replicasCheck(peers, t), servedCheck(t, serving),
 	}
