@@ -191,10 +191,6 @@ type Config struct {
 	// ReplicationFactor is the number of replicas of each partition, from 1 to 16: 3 means a primary and two followers.
 	// A cluster with fewer active nodes works, but is Degraded. Admin.Configure changes it. Default: 3.
 	ReplicationFactor int
-	// AllowUncleanPromotion lets an out-of-sync replica become the primary when all in-sync
-	// replicas are down or wiped, like unclean leader election in Kafka. A leaving replica is
-	// preferred over a learner. This can lose acknowledged writes. Default: false.
-	AllowUncleanPromotion bool
 	// Buckets is the number of groups in which tables store their keys. A cluster with tables cannot
 	// split into more partitions than this. A scan that misses the cache visits every bucket. It must be
 	// PartitionCount times a power of two, and at most 65,536. Default: the smallest such number that
@@ -504,7 +500,7 @@ func internalOptions(o Options) config.Options {
 	if c := o.Config; c != nil {
 		converted.Config = &topology.Config{
 			ClusterName: c.ClusterName, PartitionCount: c.PartitionCount, ReplicationFactor: c.ReplicationFactor,
-			AllowUncleanPromotion: c.AllowUncleanPromotion, Buckets: c.Buckets,
+			Buckets: c.Buckets,
 		}
 		converted.Hash = c.Hash
 		converted.HealAfter = c.HealAfter

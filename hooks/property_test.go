@@ -105,7 +105,6 @@ func newHistory(t *testing.T, seed uint64) *history {
 	}
 	h.commit(fsm.Bootstrap{ClusterID: "c", Hash: "xxhash64", Config: topology.Config{
 		ClusterName: "c", PartitionCount: 1 + h.rng.IntN(6), ReplicationFactor: 1 + h.rng.IntN(3),
-		AllowUncleanPromotion: h.rng.IntN(4) == 0,
 	}})
 	for _, id := range []string{self, "b", "c", "d"} {
 		h.register(id, oneStart)

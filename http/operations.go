@@ -290,7 +290,7 @@ func (h *Handler) raiseClusterVersion(r *http.Request, in struct {
 }) error {
 	if in.ClusterVersion == nil {
 		return codeMissingParam.errorf(
-			`the field cluster_version is required: {"cluster_version":10}; GET /status shows the highest possible one`)
+			`the field cluster_version is required: {"cluster_version":11}; GET /status shows the highest possible one`)
 	}
 	return h.node.Operate(r.Context(), fsm.RaiseClusterVersion{To: *in.ClusterVersion})
 }

@@ -19,14 +19,14 @@ func shouldStartEmpty(in *Input, p *topology.Partition, members map[string]topol
 //
 // A volatile process that has exited has lost its data. The planner waits only promotionDelay, so that a
 // quick restart moves nothing. Any other node may be behind a network partition, with its data. It gets HealAfter to
-// return. If its replica is in-sync, giving up discards acknowledged writes, which requires AllowUncleanPromotion.
+// return. If its replica is in-sync, giving up discards acknowledged writes, so only an operator may do that.
 func awaitsReturn(in *Input, r *topology.Replica, members map[string]topology.Member, out *Output) bool {
 	n := in.Topology.Node(r.Node)
 	delay := timeToReturn(in, n)
 	switch {
 	case n.Storage == topology.StorageNone, hasExited(n, members[n.UUID]):
 		delay = promotionDelay
-	case delay < 0, r.State == topology.ReplicaInSync && !in.Topology.Config.AllowUncleanPromotion:
+	case delay < 0, r.State == topology.ReplicaInSync:
 		return true
 	}
 	return !in.hasHeldFor(downFact(n), delay, out)

@@ -12,21 +12,19 @@ func TestVolatile_LostPartitionStartsEmpty(t *testing.T) {
 	t.Parallel()
 	const healAfter, never = time.Minute, 2 * time.Hour
 	for name, test := range map[string]struct {
-		reason                     topology.DownReason
-		durable, unclean, replaced bool
-		after                      time.Duration
+		reason            topology.DownReason
+		durable, replaced bool
+		after             time.Duration
 	}{
 		"stopped":              {reason: topology.DownStopped, after: promotionDelay},
 		"crashed":              {reason: topology.DownCrash, after: promotionDelay},
 		"silent":               {reason: topology.DownSilence, after: never},
-		"silent and unclean":   {reason: topology.DownSilence, unclean: true, after: healAfter},
 		"replaced":             {reason: topology.DownSilence, replaced: true},
-		"durable":              {reason: topology.DownCrash, durable: true, unclean: true, after: never},
+		"durable":              {reason: topology.DownCrash, durable: true, after: never},
 		"durable and replaced": {reason: topology.DownCrash, durable: true, replaced: true, after: never},
 	} {
 		t.Run(name, func(t *testing.T) {
 			sim := newSimCluster(t, 2, 1, 2)
-			sim.topo.Config.AllowUncleanPromotion = test.unclean
 			if !test.durable {
 				sim.setStorage(topology.StorageVolatile, 1)
 			}

@@ -25,10 +25,6 @@ type Config struct {
 	// ReplicationFactor is the desired number of replicas of each partition, from 1 to 16. The default is 3: a primary
 	// and two followers. A cluster with fewer active nodes keeps working and reports itself as degraded.
 	ReplicationFactor int
-	// AllowUncleanPromotion lets an out-of-sync replica become the primary when every in-sync replica is down or
-	// has lost its disk. It corresponds to Kafka's unclean leader election, and can lose acknowledged writes.
-	// A leaving replica is preferred over a learner. The default is false.
-	AllowUncleanPromotion bool
 	// Buckets is the number of groups in which tables store their keys. It is PartitionCount times a power of two, and
 	// at most 65,536. See clusterkit.Config.Buckets for the default.
 	Buckets int `json:",omitempty"`

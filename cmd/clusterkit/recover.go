@@ -190,9 +190,6 @@ func printOffline(out io.Writer, t *topology.Topology, offline []*topology.Parti
 		}
 		safePrintf(out, "    %s: %s%s\n", label, strings.Join(ids, " "), more)
 	}
-	if t.Config.AllowUncleanPromotion {
-		safePrintf(out, "  This cluster allows unclean promotion: a replica that is not in-sync may become primary.\n")
-	}
 }
 
 func joinNodeIDs(nodes []*topology.Node) string {

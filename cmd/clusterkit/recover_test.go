@@ -25,7 +25,7 @@ func TestInspectAndRecover_RejectEmptyDirectory(t *testing.T) {
 
 func TestPrintOffline_GroupsByInSyncNodes(t *testing.T) {
 	t.Parallel()
-	topo := &topology.Topology{Config: topology.Config{AllowUncleanPromotion: true}}
+	topo := &topology.Topology{}
 	for i := range 12 {
 		p := &topology.Partition{
 			ID: topology.PartitionID(i), Index: i, Epoch: 1, Replicas: []topology.Replica{
@@ -40,7 +40,7 @@ func TestPrintOffline_GroupsByInSyncNodes(t *testing.T) {
 	var out strings.Builder
 	printOffline(&out, topo, topo.Partitions)
 	wantContains(t, "the list", out.String(), "12 of 12 partitions", "in-sync only on a: partition-0",
-		"partition-7 and 3 more\n", "no in-sync replica: partition-11\n", "unclean promotion")
+		"partition-7 and 3 more\n", "no in-sync replica: partition-11\n")
 }
 
 func TestPrintMinInSync_ExplainsHowToLowerIt(t *testing.T) {

@@ -25,7 +25,7 @@ func TestDescribe_ClassifiesEveryOption(t *testing.T) {
 	t.Parallel()
 	omitted := strings.Fields(`Logger Registerer TracerProvider Network Clock TLS.CA TLS.Cert TLS.Key`)
 	shownInParent := strings.Fields(`TLS.Domain TLS.HTTP
-		Config.ClusterName Config.PartitionCount Config.ReplicationFactor Config.AllowUncleanPromotion Config.Buckets
+		Config.ClusterName Config.PartitionCount Config.ReplicationFactor Config.Buckets
 		ClientLimits.Connections ClientLimits.Watches ClientLimits.Bytes
 		TotalClientLimits.Connections TotalClientLimits.Watches TotalClientLimits.Bytes`)
 	described := (&Config{}).Describe()

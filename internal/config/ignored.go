@@ -35,8 +35,6 @@ func (c *Config) IgnoredOptions(t *topology.Topology, leader Leader) []IgnoredOp
 		"it applies only at bootstrap; clusterkit split doubles the count")
 	addIfIgnored(&list, "Config.ReplicationFactor", want.ReplicationFactor, t.Config.ReplicationFactor,
 		"it applies only at bootstrap; change it with clusterkit settings or Admin.Configure")
-	addIfIgnored(&list, "Config.AllowUncleanPromotion", want.AllowUncleanPromotion, t.Config.AllowUncleanPromotion,
-		fixed)
 	addIfIgnored(&list, "Config.Buckets", want.Buckets, t.Buckets, fixed)
 	addIfIgnored(&list, "Config.Hash", c.Hash, t.Hash, fixed)
 

@@ -30,10 +30,10 @@ func TestIgnoredOptions(t *testing.T) {
 			Config: &topo.Config,
 		}, leader: Leader{MinLease: time.Second}},
 		{name: "bootstrap parameters", options: Options{Hash: "md5", Config: &topology.Config{
-			PartitionCount: 128, ReplicationFactor: 5, AllowUncleanPromotion: true, Buckets: 256,
+			PartitionCount: 128, ReplicationFactor: 5, Buckets: 256,
 		}}, want: []string{
 			"Config.PartitionCount 128 64", "Config.ReplicationFactor 5 3",
-			"Config.AllowUncleanPromotion true false", "Config.Buckets 256 1024", "Config.Hash md5 xxhash64",
+			"Config.Buckets 256 1024", "Config.Hash md5 xxhash64",
 		}},
 		{name: "after a split", options: Options{Config: &topology.Config{PartitionCount: 16}},
 			want: []string{"Config.PartitionCount 16 64"}},

@@ -27,7 +27,6 @@ func withPosition(ck *clusterkit.ClusterKit, own *sidecar) {
 }
 
 func keepInMemory(_ int, o *clusterkit.Options) { o.Storage = clusterkit.StorageVolatile }
-func allowUnclean(_ int, o *clusterkit.Options) { o.Config.AllowUncleanPromotion = true }
 
 // setStores stops or starts stores, reports that, and lets the cluster react.
 func (c sidecarCluster) setStores(state clusterkit.Impairment, nodes ...int) {
@@ -61,7 +60,6 @@ func TestStoreDown_FailoverWaitsForAWorkingStore(t *testing.T) {
 		"positions": {setup: withPosition},
 		"tables":    {setup: withTable},
 		"volatile":  {withTable, []clustertest.Option{keepInMemory}},
-		"unclean":   {withTable, []clustertest.Option{allowUnclean}},
 	} {
 		for _, returning := range []string{"primary", "store"} {
 			t.Run(name+"/"+returning, func(t *testing.T) {
@@ -93,24 +91,22 @@ func TestStoreDown_FailoverWaitsForAWorkingStore(t *testing.T) {
 
 func TestReportDataLoss_TablesDoNotMakeAnEmptyStoreTheSource(t *testing.T) {
 	t.Parallel()
-	for _, option := range []clustertest.Option{keepInMemory, allowUnclean} {
-		bubble.Test(t, func(t *testing.T) {
-			c := newSidecarCluster(t, withTable, option)
-			c.App(1).erase()
-			c.App(2).erase()
-			c.Partition(0)
-			time.Sleep(10 * time.Second)
-			c.Heal() // node-0 returns as a learner, and finds no source.
-			time.Sleep(10 * time.Second)
-			for _, i := range []int{1, 2} {
-				if err := c.Node(i).ReportDataLoss(t.Context()); err != nil {
-					t.Fatal(err)
-				}
+	bubble.Test(t, func(t *testing.T) {
+		c := newSidecarCluster(t, withTable, keepInMemory)
+		c.App(1).erase()
+		c.App(2).erase()
+		c.Partition(0)
+		time.Sleep(10 * time.Second)
+		c.Heal() // node-0 returns as a learner, and finds no source.
+		time.Sleep(10 * time.Second)
+		for _, i := range []int{1, 2} {
+			if err := c.Node(i).ReportDataLoss(t.Context()); err != nil {
+				t.Fatal(err)
 			}
-			c.setStores(clusterkit.ImpairmentNone, 1, 2)
-			c.expect(true, true)
-		})
-	}
+		}
+		c.setStores(clusterkit.ImpairmentNone, 1, 2)
+		c.expect(true, true)
+	})
 }
 
 // The first replica leaves the in-sync set, and its copy fails after HealAfter. The second has to stay in that set.

@@ -128,8 +128,6 @@ func (t *Topology) CanElect(p *Partition) bool {
 		return t.HasServingInSync(p)
 	case !slices.ContainsFunc(p.Replicas, isCandidate):
 		return false
-	case t.Config.AllowUncleanPromotion:
-		return true
 	}
 	isNeeded := func(nodeID string) bool { return t.HasOnlyCopy(p, p.Replica(nodeID)) }
 	hasAllWrites := e.HasInSync || e.StandIn != ""

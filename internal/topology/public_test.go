@@ -13,7 +13,7 @@ import (
 func projectionSample() *Topology {
 	return &Topology{
 		ClusterID: "c", Hash: "xxhash64", Buckets: 64, Version: 9, ClusterVersion: 4,
-		Config:   Config{ClusterName: "shop", PartitionCount: 2, ReplicationFactor: 2, AllowUncleanPromotion: true},
+		Config:   Config{ClusterName: "shop", PartitionCount: 2, ReplicationFactor: 2},
 		Settings: Settings{HealAfter: -1},
 		Nodes: []*Node{
 			{

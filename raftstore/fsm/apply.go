@@ -219,7 +219,7 @@ func (c Place) apply(d *draft) Outcome {
 		return unchanged("the partition is already placed")
 	}
 	if !Placeable(&d.next, p) {
-		return invalid("every replica is lost: accept the loss with AllowUncleanPromotion, or RemoveNode with Force")
+		return invalid("every replica is lost: accept the loss with PromoteReplica, or RemoveNode with Force")
 	}
 	if len(c.Replicas) == 0 || len(c.Replicas) > topology.MaxReplicationFactor {
 		return invalid("invalid number of replicas: use 1 to 16")

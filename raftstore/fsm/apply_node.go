@@ -195,7 +195,7 @@ func returnEvent(lostAllData, lostStore, mayHaveLostWrites bool) topology.Replic
 // a new session.
 func (d *draft) reactivateReplicas(n *topology.Node, event topology.ReplicaEvent) {
 	isEmptied := event == topology.EventStoreEmptied
-	needsNoOperator := n.Storage == topology.StorageVolatile || d.next.Config.AllowUncleanPromotion
+	needsNoOperator := n.Storage == topology.StorageVolatile
 	for i, p := range d.next.Partitions {
 		if p.Replica(n.ID) == nil {
 			continue
@@ -376,7 +376,7 @@ func (d *draft) failNodes(failures []FailNode) {
 }
 
 // hasRestartingInSyncReplica reports whether p has an in-sync replica on a node that has restarted. That node is
-// about to register, so an unclean promotion is unnecessary.
+// about to register, so no other replica needs to be elected.
 func (d *draft) hasRestartingInSyncReplica(p *topology.Partition) bool {
 	return slices.ContainsFunc(p.Replicas, func(r topology.Replica) bool {
 		return r.State == topology.ReplicaInSync && d.next.Node(r.Node).Reason == topology.DownRestarted

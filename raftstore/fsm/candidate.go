@@ -82,7 +82,7 @@ func MustHandOver(t *topology.Topology, p *topology.Partition, n *topology.Node)
 }
 
 // Placeable reports whether p can be given a new set of empty replicas. The partition must have no replicas. If it
-// had data before, it must be marked as Lost, or the cluster must allow unclean promotion.
+// had data before, it must be marked as Lost.
 func Placeable(t *topology.Topology, p *topology.Partition) bool {
-	return len(p.Replicas) == 0 && (p.Epoch == 0 || p.Lost || t.Config.AllowUncleanPromotion)
+	return len(p.Replicas) == 0 && (p.Epoch == 0 || p.Lost)
 }

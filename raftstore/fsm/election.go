@@ -27,8 +27,8 @@ import (
 //
 // The newest replica wins even if it is not in-sync. As in Raft, a log that ends later than one with all acknowledged
 // writes has them too. A running in-sync replica proves that. So does a stand-in: if b fails and leaves c too few
-// replicas to accept a write, b still has every write when c is lost. Without either, only an operator or
-// AllowUncleanPromotion can end the wait, and Partition.Losses increases.
+// replicas to accept a write, b still has every write when c is lost. Without either, only an operator can end the
+// wait, and Partition.Losses increases.
 
 // maxAbsentees limits Partition.Absentees. A node that never returns would otherwise stay there forever.
 const maxAbsentees = topology.MaxReplicationFactor
@@ -94,7 +94,7 @@ func (d *draft) tryBringOnline(p *topology.Partition, opts onlineOptions) {
 	e, comparesPositions := d.next.Election(p)
 	switch {
 	case !comparesPositions:
-		d.resume(p, d.bestByState(p, opts.lossAccepted || p.Lost || d.next.Config.AllowUncleanPromotion))
+		d.resume(p, d.bestByState(p, opts.lossAccepted || p.Lost))
 	case (opts.skipWait || len(e.Silent)+len(e.Down) == 0) && d.next.CanElect(p):
 		d.resume(p, d.newestReplica(p))
 	}

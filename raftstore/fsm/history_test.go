@@ -88,7 +88,6 @@ func (h *history) run(steps int) error {
 	}
 	first := []Command{Bootstrap{ClusterID: "c", Hash: "xxhash64", Config: topology.Config{
 		ClusterName: "test", PartitionCount: 1 + h.pick(8), ReplicationFactor: 1 + h.pick(4),
-		AllowUncleanPromotion: h.pick(4) == 0,
 	}}}
 	hooks, usesWrite := []topology.HookSet{topology.HookTransition, 0, 0}, h.pick(3) == 0
 	if usesWrite {
@@ -606,7 +605,7 @@ func (h *history) checkCommandGuarantees(before, after *topology.Topology, c Com
 			}
 		}
 	}
-	if failure, ok := c.(FailNode); ok && !before.Config.AllowUncleanPromotion {
+	if failure, ok := c.(FailNode); ok {
 		return checkFailoverAgainstModel(before, after, failure.Node)
 	}
 	return nil
@@ -632,9 +631,9 @@ func checkEviction(before *topology.Topology, prev, next *topology.Partition, c 
 }
 
 // checkInSyncReplicaSurvives verifies that at least one replica that was in-sync in prev is still in-sync in next.
-// The exceptions are a lost disk and unclean promotion.
+// The exception is a lost disk.
 func checkInSyncReplicaSurvives(before, after *topology.Topology, prev, next *topology.Partition) error {
-	if before.Config.AllowUncleanPromotion || prev.InSync() == 0 {
+	if prev.InSync() == 0 {
 		return nil
 	}
 	if prev.Primary == "" && next.Primary != "" && prev.Replica(next.Primary).MayBeComplete() {
@@ -662,7 +661,7 @@ func checkInSyncReplicaSurvives(before, after *topology.Topology, prev, next *to
 
 // checkOfflineKeepsInSyncSet verifies that a partition that went offline kept all its in-sync replicas.
 func checkOfflineKeepsInSyncSet(after *topology.Topology, prev, next *topology.Partition) error {
-	if next.Primary == "" && next.InSync() != prev.InSync() && !after.Config.AllowUncleanPromotion {
+	if next.Primary == "" && next.InSync() != prev.InSync() {
 		return fmt.Errorf("%s: got %d in-sync replicas while offline, want %d", prev.ID, next.InSync(), prev.InSync())
 	}
 	return nil

@@ -10,10 +10,10 @@ import (
 )
 
 // newRebuildScript returns a cluster with in-sync replicas on a, b and c, after lines that semicolons separate.
-func newRebuildScript(t *testing.T, bootstrap, lines string) *script {
+func newRebuildScript(t *testing.T, lines string) *script {
 	s := &script{t: t, topo: &topology.Topology{}}
-	const setup = ";register a b c;place 0 a b c;ack 0 b copied;ack 0 c copied;"
-	for line := range strings.SplitSeq(bootstrap+setup+lines, ";") {
+	const setup = "bootstrap;register a b c;place 0 a b c;ack 0 b copied;ack 0 c copied;"
+	for line := range strings.SplitSeq(setup+lines, ";") {
 		s.run(line)
 	}
 	return s
@@ -58,7 +58,7 @@ func TestRebuildTables_NeedsAnOpenIntactReplica(t *testing.T) {
 		"removed, no source":   {"fail c;remove c force", nil, OutcomeConflict},
 	} {
 		t.Run(name, func(t *testing.T) {
-			s := newRebuildScript(t, "bootstrap", test.lines)
+			s := newRebuildScript(t, test.lines)
 			if got := s.requestRebuild(test.responders); got.Kind != test.want {
 				t.Errorf("got %+v, want %q", got, test.want)
 			}
@@ -67,7 +67,7 @@ func TestRebuildTables_NeedsAnOpenIntactReplica(t *testing.T) {
 }
 
 func TestRebuildTables_RefusesADamagedSource(t *testing.T) {
-	s := newRebuildScript(t, "bootstrap", "fail b;fail c")
+	s := newRebuildScript(t, "fail b;fail c")
 	s.topo.Partitions[0].Replica("a").Integrity = topology.IntegrityDamaged
 	if got := s.requestRebuild(map[string]uint64{"a": 1}); got.Kind != OutcomeConflict {
 		t.Errorf("got %+v, want a conflict", got)
@@ -75,18 +75,26 @@ func TestRebuildTables_RefusesADamagedSource(t *testing.T) {
 }
 
 func TestRebuildTables_ExcludesTheReplicaFromUncleanElections(t *testing.T) {
-	s := newRebuildScript(t, "bootstrap unclean", "fail c")
-	for _, want := range []OutcomeKind{OutcomeChanged, OutcomeUnchanged} {
-		if got := s.requestRebuild(map[string]uint64{"a": 1}); got.Kind != want {
-			t.Fatalf("got %+v, want %q", got, want)
+	newOfflineScript := func() *script {
+		s := newRebuildScript(t, "fail c")
+		for _, want := range []OutcomeKind{OutcomeChanged, OutcomeUnchanged} {
+			if got := s.requestRebuild(map[string]uint64{"a": 1}); got.Kind != want {
+				t.Fatalf("got %+v, want %q", got, want)
+			}
 		}
+		for _, line := range []string{"register c inc=2", "fail-together a b", "register c inc=3"} {
+			s.run(line)
+		}
+		return s
 	}
-	for _, line := range []string{"register c inc=2", "fail-together a b", "register c inc=3"} {
-		s.run(line)
-	}
+	s := newOfflineScript()
+	s.run("remove a force")
+	s.run("remove b force")
 	if primary := s.topo.Partitions[0].Primary; primary != "" {
 		t.Fatalf("%s is the primary", primary)
 	}
+
+	s = newOfflineScript()
 	for _, line := range []string{"register a inc=2", "ack 0 c copied", "fail a"} {
 		s.run(line)
 	}

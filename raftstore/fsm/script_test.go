@@ -22,7 +22,7 @@ import (
 // Each command line is one log entry, and the first has index 1. An omitted session, version or incarnation defaults
 // to the current value.
 //
-//	bootstrap partitions=2 rf=3 [unclean]
+//	bootstrap partitions=2 rf=3
 //	register a b [inc=2] [uuid=x] [weight=3]     one RegisterNode for each node
 //	         [volatile] [leaving]                set StorageVolatile, RegisterNode.Leaving
 //	         [tables] [on-disk]                  set Node.HasTables, Node.TablesOnDisk
@@ -119,7 +119,6 @@ func (s *script) parse(line string) []Command {
 	case "bootstrap":
 		return []Command{Bootstrap{ClusterID: "c", Hash: "xxhash64", Config: topology.Config{
 			ClusterName: "test", PartitionCount: int(number("partitions", 1)), ReplicationFactor: int(number("rf", 3)),
-			AllowUncleanPromotion: slices.Contains(words, "unclean"),
 		}}}
 	case "register":
 		var commands []Command
