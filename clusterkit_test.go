@@ -359,7 +359,6 @@ func TestOptionsFromEnv_NamesEveryBadVariable(t *testing.T) {
 		`ROLES=[{"s3cret":"app"}]`, `ROLES=[{"name":"app","grants":[{"table":"kv","prefx":"a/"}]}]`,
 		"CLUSTER_SECRET_FILE=s3cret", "CLUSTER_SECRET_FILE="+fileWith(t, "s3cret"),
 		"HTTP_NAMES=*.example.com", "HTTP_NAMES=https://a.example", "HTTP_NAMES=a.example b.example",
-		"ON_QUORUM_LOSS=serve",
 	) {
 		check(pair)
 	}

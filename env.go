@@ -57,7 +57,6 @@ import (
 //	MIN_LEASE            Failover.MinLease           50ms
 //	ROLE_CHANGE_TIMEOUT  Failover.RoleChangeTimeout  2m
 //	CRASH_LINKS_OFF      Failover.CrashLinksOff      true
-//	ON_QUORUM_LOSS       none: any value is an error
 //	CLUSTER_SECRET       Security.Secret             the output of "clusterkit keys generate"
 //	TLS_CA               Security.TLS.CA             /tls/ca.pem
 //	TLS_CERT             Security.TLS.Cert           /tls/node.pem
@@ -159,7 +158,6 @@ func envVariables(o *Options, files *TLS) []envVariable {
 		{"MIN_LEASE", "Failover.MinLease", into(&o.Failover.MinLease, parseDuration)},
 		{"ROLE_CHANGE_TIMEOUT", "Failover.RoleChangeTimeout", into(&o.Failover.RoleChangeTimeout, parseDuration)},
 		{"CRASH_LINKS_OFF", "Failover.CrashLinksOff", into(&o.Failover.CrashLinksOff, parseBool)},
-		{"ON_QUORUM_LOSS", "Failover.OnQuorumLoss", refuseQuorumLoss},
 		{"CLUSTER_SECRET", "Security.Secret", into(&security.Secret, parseText)},
 		{"TLS_CA", "Security.TLS.CA", into(&files.CA, parsePath)},
 		{"TLS_CERT", "Security.TLS.Cert", into(&files.Cert, parsePath)},
@@ -177,11 +175,6 @@ func envVariables(o *Options, files *TLS) []envVariable {
 		{"CLIENT_LIMITS", "Security.ClientLimits", into(&security.ClientLimits, parseJSON)},
 		{"TOTAL_CLIENT_LIMITS", "Security.TotalClientLimits", into(&security.TotalClientLimits, parseJSON)},
 	}
-}
-
-// refuseQuorumLoss rejects every value, so that no operator relies on a variable that has no effect.
-func refuseQuorumLoss(string) error {
-	return errors.New("this setting no longer exists, because a primary always needs a lease: unset it")
 }
 
 // source returns the variable that supplies the value: v itself, or for a secret the one that names its file.
