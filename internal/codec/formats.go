@@ -94,17 +94,22 @@ type format struct {
 }
 
 // A marshaler is a pair of interfaces by which a type encodes and decodes itself.
-type marshaler struct{ encode, decode reflect.Type }
+type marshaler struct {
+	encode, decode reflect.Type
+	// suffix follows "Marshal" and "Unmarshal" in the names of their methods. Asking reflection for those names would
+	// make the linker keep every exported method of the program.
+	suffix string
+}
 
-func marshalerOf[Encode, Decode any]() marshaler {
-	return marshaler{reflect.TypeFor[Encode](), reflect.TypeFor[Decode]()}
+func marshalerOf[Encode, Decode any](suffix string) marshaler {
+	return marshaler{reflect.TypeFor[Encode](), reflect.TypeFor[Decode](), suffix}
 }
 
 var (
-	cborMarshaler   = marshalerOf[cbor.Marshaler, cbor.Unmarshaler]()
-	binaryMarshaler = marshalerOf[encoding.BinaryMarshaler, encoding.BinaryUnmarshaler]()
-	jsonMarshaler   = marshalerOf[json.Marshaler, json.Unmarshaler]()
-	textMarshaler   = marshalerOf[encoding.TextMarshaler, encoding.TextUnmarshaler]()
+	cborMarshaler   = marshalerOf[cbor.Marshaler, cbor.Unmarshaler]("CBOR")
+	binaryMarshaler = marshalerOf[encoding.BinaryMarshaler, encoding.BinaryUnmarshaler]("Binary")
+	jsonMarshaler   = marshalerOf[json.Marshaler, json.Unmarshaler]("JSON")
+	textMarshaler   = marshalerOf[encoding.TextMarshaler, encoding.TextUnmarshaler]("Text")
 
 	cborFormat = &format{
 		codec:      CBOR,

@@ -162,3 +162,11 @@ func TestEncode_ChecksTypesWithHalfOfAMarshalerPair(t *testing.T) {
 		wantError(t, declare[writeOnly](c), ErrType)
 	}
 }
+
+func TestMarshalers_KnowTheNamesOfTheirMethods(t *testing.T) {
+	for _, m := range []marshaler{cborMarshaler, binaryMarshaler, jsonMarshaler, textMarshaler} {
+		if m.encode.Method(0).Name != "Marshal"+m.suffix || m.decode.Method(0).Name != "Unmarshal"+m.suffix {
+			t.Errorf("%v and %v have no methods that end in %q", m.encode, m.decode, m.suffix)
+		}
+	}
+}

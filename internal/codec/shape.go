@@ -134,7 +134,7 @@ func (in *inspector) inspectOpaque(s *shape, t reflect.Type, path string) {
 	in.encodingVaries = in.encodingVaries || containsMap(t, map[reflect.Type]bool{})
 	m, _ := in.format.marshalerFor(t)
 	if !reflect.PointerTo(t).Implements(m.decode) {
-		in.refuse("%s has %s but no %s: add that method", path, m.encode.Method(0).Name, m.decode.Method(0).Name)
+		in.refuse("%s has Marshal%s but no Unmarshal%s: add that method", path, m.suffix, m.suffix)
 	}
 	if t.Kind() != reflect.Struct {
 		return
