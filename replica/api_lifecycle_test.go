@@ -181,6 +181,21 @@ func TestTable_FailsImmediatelyAfterStopCloseOrCancel(t *testing.T) {
 	})
 }
 
+// Such a node has no topology yet, like one that has not started. But its program has done nothing wrong.
+func TestTable_NamesTheMissingNodesAfterARestartWithoutAQuorum(t *testing.T) {
+	runAPI(t, apiConfig{}, func(l *apiLab) {
+		for i := 1; i <= 3; i++ {
+			l.Crash(i)
+		}
+		l.Start(1)
+		for _, err := range l.on(1).callAll(l.ctx, "key") {
+			wantError(l.T, err, ErrUnavailable)
+			wantErrorText(l.T, err, "no quorum, waiting for 1 of ")
+			wantErrorText(l.T, err, "start the missing nodes")
+		}
+	})
+}
+
 func TestTable_ExplainsAMissingQuorum(t *testing.T) {
 	runAPI(t, apiConfig{}, func(l *apiLab) {
 		keys := []string{l.keyOn(1), l.keyOn(2)}

@@ -61,6 +61,9 @@ func (h tableHost) Operate(ctx context.Context, commands ...fsm.Command) error {
 // HasQuorum implements tablehost.Host.
 func (h tableHost) HasQuorum() bool { return h.member.hasQuorum() }
 
+// ExplainNoQuorum implements tablehost.Host.
+func (h tableHost) ExplainNoQuorum() string { return h.Readiness.ExplainNoQuorum() }
+
 // StrandedErr implements tablehost.Host.
 func (h tableHost) StrandedErr() error { return h.Ownership.StrandedErr() }
 

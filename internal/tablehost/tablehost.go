@@ -109,6 +109,8 @@ type View interface {
 	WaitVersion(ctx context.Context, version uint64) error
 	// HasQuorum reports whether a quorum has recently confirmed the node.
 	HasQuorum() bool
+	// ExplainNoQuorum says what a node without a quorum or a topology waits for, and what to do. It does not block.
+	ExplainNoQuorum() string
 	// StrandedErr returns an error while the node is stopping and no longer expects a quorum. Calls then end their
 	// retries. It takes no lock.
 	StrandedErr() error

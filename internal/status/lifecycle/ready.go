@@ -158,6 +158,9 @@ func leaderCheck(peers *mesh.Directory, serving bool) ckhttp.Check {
 
 // ExplainNoQuorum says why a node that holds no lease has no cluster or no leader.
 func (r *Readiness) ExplainNoQuorum() string {
+	if r.Tracker.State() == StateNew {
+		return "the node has not started: call Start or Run first"
+	}
 	peers := r.Peers()
 	cause := leaderCheck(peers, false).Detail
 	if check := r.memberCheck(r.Tracker.State(), peers); !check.OK {

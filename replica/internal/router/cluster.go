@@ -81,19 +81,17 @@ func (nodeCluster) Refresh() {}
 
 func (c nodeCluster) Err() error { return c.node.StrandedErr() }
 
-var errNoQuorum = errors.New("this node cannot reach a quorum of the cluster")
-
 func (c nodeCluster) Diagnose() error {
 	t := c.node.Topology()
 	if !t.Bootstrapped() {
-		return errors.New("this node has not joined a cluster yet: call Start and WaitReady first")
+		return errors.New("this node has not learned the topology yet: " + c.node.ExplainNoQuorum())
 	}
 	if n := t.NodeWithoutTables(); n != nil {
 		return fmt.Errorf("%w: node %s declares no tables: update its program or remove it",
 			tableerr.ErrUnknownTable, n.ID)
 	}
 	if !c.node.HasQuorum() {
-		return errNoQuorum
+		return errors.New("this node cannot reach a quorum of the cluster: " + c.node.ExplainNoQuorum())
 	}
 	return nil
 }
