@@ -153,7 +153,9 @@ func nodeLoads(t *topology.Topology) map[string]httpjson.ReplicaCounts {
 			case topology.ReplicaInSync:
 				load.Replicas++
 			case topology.ReplicaLearner, topology.ReplicaOut:
-				load.Learners++
+				if t.Active(r.Node) { // The replicas of a node that is down copy nothing.
+					load.Learners++
+				}
 			case topology.ReplicaLagging:
 				load.Lagging++
 			}
