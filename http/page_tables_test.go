@@ -263,6 +263,20 @@ func TestPage_ShowsAStateMachine(t *testing.T) {
 	const browsable = `[...document.querySelectorAll("#tables button, #keys-table option")]
 		.map(element => element.textContent).join()`
 	page.await(browsable + ` === "carts,carts"`)
+	page.await(shows("#tiles", "3.0 MiB about 0 keys, and 1 state machine"))
+}
+
+// Only the program knows how many keys its state machine has.
+func TestPage_CountsNoKeysOfAStateMachine(t *testing.T) {
+	browser := newChromium(t)
+	report := tableapi.NewTableReport()
+	report.Tables = []tableapi.TableStats{{Name: "ledger", Kind: tableapi.KindStateMachine, Bytes: 3 << 20}}
+	report.Partitions = []tableapi.PartitionStats{{ID: "partition-0", Bytes: 3 << 20}}
+	handler := withTables(newTestHandler(newPlacedCluster(3, 16)), func() tableapi.TableReport { return report })
+	pageURL, _ := serveDashboard(t, handler)
+	page := browser.open(pageURL)
+	page.await(shows("#tiles", "3.0 MiB 1 state machine"))
+	page.await(`document.querySelector("#grid .p").title.endsWith("\n3.0 MiB")`)
 }
 
 // TestPage_Tables also writes the screenshot for the documentation.

@@ -8,7 +8,7 @@ import {
 } from "./common.js";
 import {awaitedQuorum, failovers, formatStage, refreshFailovers} from "./failovers.js";
 import {describeBalancing, latest, load, pollStatus, showStatus} from "./status.js";
-import {stats} from "./tables.js";
+import {countMachines, hasKeys, stats} from "./tables.js";
 
 const compareNatural = new Intl.Collator(undefined, {numeric: true}).compare;
 const partitionIndex = id => Number(id.slice(id.lastIndexOf("-") + 1));
@@ -410,7 +410,10 @@ function dataTile() {
   return tile({
     title: "Data",
     value: formatBytes(tablesTotal("bytes")),
-    note: `about ${plural(tablesTotal("keys"), "key")}`,
+    note: [
+      hasKeys() && `about ${plural(tablesTotal("keys"), "key")}`,
+      countMachines() && plural(countMachines(), "state machine"),
+    ].filter(Boolean).join(", and "),
   });
 }
 
@@ -673,7 +676,8 @@ function describeLoad(p) {
   const size = stats.partitions.get(p.id);
   return [
     hasLoad() && `${formatRate(measures.requests.of(p.id))} requests/s`,
-    size && `${formatCount(size.keys)} keys, ${formatBytes(size.bytes)}`,
+    size && hasKeys() && `${formatCount(size.keys)} keys`,
+    size && formatBytes(size.bytes),
   ].filter(Boolean).join(", ");
 }
 

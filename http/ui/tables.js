@@ -40,6 +40,11 @@ function isMachine(table) {
   return table.kind === "state_machine";
 }
 
+export const countMachines = () => stats.tables.filter(isMachine).length;
+
+// hasKeys says whether a count of keys means anything. Only the program knows the keys of a state machine.
+export const hasKeys = () => !stats.tables.every(isMachine);
+
 function drawTables(windowSeconds) {
   const names = stats.tables.map(t => t.name);
   document.body.classList.toggle("has-tables", names.length > 0);
