@@ -10,6 +10,7 @@ import (
 
 	"github.com/skshohagmiah/clusterkit"
 	internalnode "github.com/skshohagmiah/clusterkit/internal/node"
+	"github.com/skshohagmiah/clusterkit/internal/status/health"
 	"github.com/skshohagmiah/clusterkit/internal/tablehost"
 	"github.com/skshohagmiah/clusterkit/internal/util/wakeup"
 	"github.com/skshohagmiah/clusterkit/topology"
@@ -33,11 +34,11 @@ func (c *Cluster[A]) await(what string, check func(context.Context) error) {
 	}
 }
 
-// describeProblems returns a line for each problem that a running node reports. They include the errors of hooks.
+// describeProblems returns the lines of the problems that the running nodes report. They include the errors of hooks.
 func (c *Cluster[A]) describeProblems() string {
 	var lines []string
 	for _, node := range c.reachable() {
-		for _, problem := range node.Health().Problems {
+		for _, problem := range health.Lines(node.Health().Problems) {
 			lines = append(lines, "\n"+problem.String())
 		}
 	}

@@ -757,10 +757,16 @@ paths:
             application/json:
               schema:
                 type: object
-                required: [status, problems, partition_states, id, name, version, leader_id, nodes]
+                required: [status, problems, problem_lines, partition_states, id, name, version, leader_id, nodes]
                 properties:
                   status: {enum: [healthy, degraded, critical], description: Follows from the first problem}
                   problems: {type: array, description: The most severe first, items: {$ref: "#/components/schemas/Problem"}}
+                  problem_lines:
+                    type: array
+                    description: >-
+                      The problems for a person to read. Those that say the same about several nodes share one element.
+                      Its message then has the other nodes and the errors. No subject lists partitions.
+                    items: {$ref: "#/components/schemas/Problem"}
                   redacted: {type: boolean, description: A client with more rights would see an error or a busy key}
                   partition_states: {type: object, additionalProperties: {type: integer}}
                   id: {type: string}
@@ -1139,7 +1145,7 @@ components:
       properties:
         primaries: {type: integer}
         replicas: {type: integer, description: In-sync replicas including primaries}
-        learners: {type: integer}
+        learners: {type: integer, description: Replicas that have yet to copy; 0 unless the node is active}
         lagging: {type: integer, description: Complete replicas whose tables are behind; absent if there are none}
     MeasuredLoad:
       type: object

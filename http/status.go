@@ -47,6 +47,7 @@ func (h *Handler) serveStatus(w http.ResponseWriter, r *http.Request) error {
 	seen.Measurements = measured
 	status.Health = health.Of(t, seen)
 	status.Redacted = redactErrors(status.Problems, r) || status.Redacted
+	status.ProblemLines = health.Lines(status.Problems)
 	return WriteOK(w, status)
 }
 

@@ -43,6 +43,38 @@ func TestStatus_NamesImpairedNodesAndPartitionsBelowMinimum(t *testing.T) {
 	}
 }
 
+func TestStatus_HasAProblemForEachNodeAndOneLine(t *testing.T) {
+	t.Parallel()
+	f := newPlacedCluster(3, 4)
+	for _, id := range []string{"node-1", "node-2", "node-3"} {
+		f.commit(fsm.ReportProblems{Node: id, Incarnation: 1, Problems: []topology.ServiceProblem{
+			{Kind: topology.ProblemJobFailing, Node: id, Workload: roomsJob, Failures: 9},
+		}})
+	}
+	status := getStatus(t, f)
+	if lines := status.ProblemLines; len(status.Problems) != 3 || len(lines) != 1 ||
+		!strings.HasSuffix(lines[0].Message, "on node-1, in partition-0; likewise for node-2, node-3") {
+		t.Errorf("got the problems %v and the lines %v, want three and one", status.Problems, lines)
+	}
+}
+
+func TestStatus_CountsNoLearnersOnANodeThatIsDown(t *testing.T) {
+	t.Parallel()
+	f := newPlacedCluster(3, 16)
+	f.failNode("node-3", topology.DownCrash, crashTiming)
+	if got := getStatus(t, f).Nodes[2]; got.ID != "node-3" || got.ReplicaCounts != (httpjson.ReplicaCounts{}) {
+		t.Errorf("%s has %+v, want node-3 with no replicas", got.ID, got.ReplicaCounts)
+	}
+}
+
+func getStatus(t *testing.T, f *fakeNode) (status httpjson.Status) {
+	t.Helper()
+	if err := json.Unmarshal(get(newTestHandler(f), "/status").Body.Bytes(), &status); err != nil {
+		t.Fatal(err)
+	}
+	return status
+}
+
 // hang is an Extension.Status that never gets the reports of the tables.
 func hang(ctx context.Context, _ *httpjson.TableStatus) []public.Problem {
 	<-ctx.Done()
@@ -178,6 +210,9 @@ func TestReads_ShowApplicationErrorsOnlyToOperators(t *testing.T) {
 			{Kind: topology.ProblemJobFailing, Node: "node-1", Workload: roomsJob, Error: "canary"},
 			{Kind: topology.ProblemHookFailing, Node: "node-1", Workload: topology.HookFor("primary"), Error: "canary"},
 			{Kind: topology.ProblemMachineStopped, Node: "node-1", Machine: "ledger", Error: "canary"},
+		}})
+		f.commit(fsm.ReportProblems{Node: "node-2", Incarnation: 1, Problems: []topology.ServiceProblem{
+			{Kind: topology.ProblemJobFailing, Node: "node-2", Workload: roomsJob, Error: "canary"}, // shares a line
 		}})
 		f.failCopy("canary")
 		f.topo.Node("node-1").Suspension = topology.Suspension{

@@ -18,7 +18,7 @@ const withheld = "(withheld)"
 
 var (
 	// publicFields are the JSON fields that may hold more than a number or a boolean. Their texts are names, addresses
-	// and words of ClusterKit. Never add services, error, problem, detail, note or key.
+	// and words of ClusterKit. Never add services, error, problem, problem_lines, detail, note or key.
 	publicFields = wordSet(`
 		cluster config hash_config partition_map partitions partition_states nodes primaries replicas move moves
 		position pins singletons problems subject load busiest_partitions partition_rates limit tables copies

@@ -269,7 +269,7 @@ func wantResponse(t *testing.T, client apiClient, path string, parts ...string) 
 // wantOnlyKnownOmissions finds a new field or label of the API that no list of debug_redact.go has.
 func wantOnlyKnownOmissions(t *testing.T, files map[string]string) {
 	t.Helper()
-	private := wordSet("services error problem detail note message advice")
+	private := wordSet("services error problem problem_lines detail note message advice")
 	omission := regexp.MustCompile(`(\w+)(": |=)"` + regexp.QuoteMeta(withheld))
 	for name, content := range files {
 		for _, match := range omission.FindAllStringSubmatch(content, -1) {

@@ -14,8 +14,7 @@ import (
 	"github.com/skshohagmiah/clusterkit/topology"
 )
 
-// maxListed limits each list of status, so that the nodes stay on the screen. One broken job can cause a problem on
-// every node.
+// maxListed limits each list of status, so that the nodes stay on the screen.
 const maxListed = 15
 
 // statusCmd shows a summary of the cluster.
@@ -114,7 +113,7 @@ func printStatus(out io.Writer, s clusterStatus) {
 	printFirst(out, s.Pins, func(pin httpjson.Pin) {
 		safePrintf(out, "pinned      %s of %s on %s\n", pin.Pin, pin.Partition, pin.Node)
 	})
-	printProblems(out, s.Problems)
+	printProblems(out, s.ProblemLines)
 	safePrintf(out, "\n")
 	printStatusNodes(out, s)
 }

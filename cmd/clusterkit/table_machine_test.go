@@ -24,8 +24,9 @@ func startMachineNode(t *testing.T) (addr string) {
 			`"failed_command":"4611686018427387907","problem":"a bug"},` +
 			`{"partition":3,"node":"node-2","phase":"copying","copy":` + snapshot + `}]}`),
 		"/partitions": respond(`{"count":1,"partitions":[{"id":"partition-3"}]}`),
-		"/status": respondWithStatus(`"tables":{"tables":[{` + ledger + `}],"copies":[` + snapshot + `]},"problems":[` +
-			`{"kind":"machine_stopped","subject":{"node":"node-1","name":"ledger"},"message":"ledger has stopped"}]`),
+		"/status": respondWithStatus(`"tables":{"tables":[{` + ledger + `}],"copies":[` + snapshot + `]},` +
+			`"problems":[{"kind":"machine_stopped","subject":{"node":"node-1","name":"ledger"}}],` +
+			`"problem_lines":[{"message":"ledger has stopped"}]`),
 		"/verify": respondWith(http.StatusOK, "application/x-ndjson", `{"done":true,"uncompared_machines":["ledger"]}`),
 	})
 }

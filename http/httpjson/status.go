@@ -9,6 +9,8 @@ import (
 // Status is the response of GET /status, which "clusterkit status" and the dashboard show.
 type Status struct {
 	topology.Health
+	// ProblemLines is Problems for a person: those that say the same about several nodes share one element.
+	ProblemLines []topology.Problem `json:"problem_lines"`
 	// Redacted means that the problems would tell a client with more rights an application's error or a busy key.
 	Redacted bool `json:"redacted,omitempty"`
 
@@ -59,7 +61,7 @@ type Node struct {
 type ReplicaCounts struct {
 	Primaries int `json:"primaries"`
 	Replicas  int `json:"replicas"` // in-sync replicas, including primaries
-	Learners  int `json:"learners"`
+	Learners  int `json:"learners"` // replicas that have yet to copy their partition; 0 unless the node is active
 	Lagging   int `json:"lagging,omitempty"`
 }
 

@@ -46,7 +46,7 @@ export function showStatus(body) {
   load.summary = status?.load ?? null;
   load.nodes = new Map(load.summary?.nodes.map(n => [n.id, n]));
   showReport(status?.tables, status?.no_tables);
-  drawProblems(latest.problems);
+  drawProblems(status?.problem_lines ?? latest.problems);
   drawWork(status, latest.hasQuorum);
   if (status) {
     latest.nodes = new Map(status.nodes?.map(n => [n.id, n]));

@@ -14,7 +14,8 @@ export function drawWork(status, isKnown) {
   $("work").replaceChildren(...workloads.map(w => el("tr", "",
     el("td", "", el("b", "", w.name), " ", el("span", "dim traits", w.kind)),
     el("td", "", isKnown ? describePlace(w, status) : "?"),
-    el("td", "faults", ...isKnown ? describeFaults(status.problems.filter(p => concerns(p, w)), status) : ["unknown"]),
+    el("td", "faults",
+      ...isKnown ? describeFaults(status.problem_lines.filter(p => concerns(p, w)), status) : ["unknown"]),
     ...status ? counterCells(w) : ["?", "?", "?"].map(text => el("td", "num", text)),
   )));
   drawHooks(status, isKnown);
@@ -57,11 +58,11 @@ const concernsStore = p => ["hook_failing", "hook_slow"].includes(p.kind) && p.m
 function drawHooks(status, isKnown) {
   const hooks = status?.hooks;
   const unfinished = hooks?.unfinished ?? [];
-  const problems = status?.problems.filter(p => concernsHook(p) || (hooks.store && concernsStore(p)));
+  const problems = status?.problem_lines.filter(p => concernsHook(p) || (hooks.store && concernsStore(p)));
   if (status) $("hooks-section").hidden = !hooks.store && !hooks.calls && !unfinished.length && !problems.length;
   drawStore(status);
   // The copies of tables can fail too, so those problems do not show that the program has hooks.
-  const failedCopies = status?.problems.filter(p => p.kind === "copy_failed");
+  const failedCopies = status?.problem_lines.filter(p => p.kind === "copy_failed");
   // Package store reports a copy that hangs.
   const limit = hooks?.store ? "" : el("div", "dim", "a copy that hangs is listed only on the page of its own node");
   $("hook-faults").replaceChildren(

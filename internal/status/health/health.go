@@ -1,5 +1,5 @@
 // Package health decides what is wrong with a cluster, and what an operator should do about it. It is the only place
-// that does. ClusterKit.Health, the HTTP API, the metrics, the CLI and the dashboard show its problems unchanged.
+// that does. ClusterKit.Health, the HTTP API and the metrics have its problems, and people read their [Lines].
 //
 // Suppose that node-3 of three nodes crashes. [Of] then finds two problems: the node is down, and partitions lack a
 // replica. Both have the severity "degraded", so that is also the status of the cluster.
@@ -75,11 +75,13 @@ func countStates(t *topology.Topology) map[topology.PartitionState]int {
 const maxNamedPartitions = 3
 
 // nameSome returns a phrase such as "partition-1, partition-4, partition-5 and 9 more".
-func nameSome(ids []string) string {
-	if more := len(ids) - maxNamedPartitions; more > 0 {
-		return fmt.Sprintf("%s and %d more", strings.Join(ids[:maxNamedPartitions], ", "), more)
+func nameSome(ids []string) string { return nameFirst(ids, maxNamedPartitions) }
+
+func nameFirst(names []string, limit int) string {
+	if more := len(names) - limit; more > 0 {
+		return fmt.Sprintf("%s and %d more", strings.Join(names[:limit], ", "), more)
 	}
-	return strings.Join(ids, ", ")
+	return strings.Join(names, ", ")
 }
 
 // warning returns the result of a check that has found one warning. node is "" if it concerns the whole cluster.
