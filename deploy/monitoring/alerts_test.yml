@@ -50,6 +50,30 @@ tests:
       - {eval_time: 9m, expr: *firing, exp_samples: [{labels: '{alertname="ClusterKitDown"}', value: 1}]}
       - {eval_time: 10m, expr: *firing}
 
+  - name: the tickets for a dead node resolve when the quorum goes
+    interval: 1m
+    input_series:
+      - {series: 'clusterkit_build_info{job="kv", instance="a"}', values: '1x200'}
+      - series: 'clusterkit_problems{job="kv", instance="a", kind="node_down", severity="degraded"}'
+        values: '1x30'
+      - series: 'clusterkit_problems{job="kv", instance="a", kind="no_quorum", severity="critical"}'
+        values: '0x14 1x15'
+      - {series: 'up{job="kv", instance="b"}', values: '1x14 0x15'}
+      - {series: 'up{job="kv", instance="c"}', values: '0x30'}
+    promql_expr_test:
+      - {eval_time: 9m, expr: *firing}
+      - eval_time: 11m
+        expr: *firing
+        exp_samples:
+          - {labels: '{alertname="ClusterKitDegraded"}', value: 1}
+          - {labels: '{alertname="ClusterKitNodeMissing"}', value: 1}
+      - eval_time: 16m
+        expr: *firing
+        exp_samples:
+          - {labels: '{alertname="ClusterKitDegraded"}', value: 1}
+          - {labels: '{alertname="ClusterKitDown"}', value: 1}
+      - {eval_time: 17m, expr: *firing, exp_samples: [{labels: '{alertname="ClusterKitDown"}', value: 1}]}
+
   - name: the quorum returns, but partitions stay offline
     interval: 1m
     input_series:
