@@ -50,21 +50,23 @@ func newExampleNode() (*clusterkit.ClusterKit, func()) {
 func Example() {
 	ck, stop := newExampleNode()
 	defer stop()
-	if err := ck.Start(); err != nil {
-		log.Fatal(err)
-	}
-	if err := ck.WaitReady(context.Background()); err != nil {
-		log.Fatal(err)
-	}
-	p, err := ck.GetPartition("user:123")
+	var err error
+	ck.OnPartitionChange(func(partitionID string, copyFrom, copyTo *clusterkit.Node) {
+		// The node copyTo must now copy this partition.
+	})
+	err = ck.Start()
 	if err != nil {
 		log.Fatal(err)
 	}
-	fmt.Println(p.ID, "has the primary", ck.GetPrimary(p).ID)
-	fmt.Println("primary:", ck.IsPrimary(p), "replica:", ck.IsReplica(p), "other replicas:", len(ck.GetReplicas(p)))
-	// Output:
-	// partition-3 has the primary node-1
-	// primary: true replica: false other replicas: 0
+	partition, err := ck.GetPartition("user:123")
+	if err != nil {
+		log.Fatal(err)
+	}
+	primary := ck.GetPrimary(partition)    // accepts the key's writes
+	followers := ck.GetReplicas(partition) // must receive them too
+	mine := ck.IsPrimary(partition)
+	fmt.Println(partition.ID, "has the primary", primary.ID, "and", len(followers), "followers; mine:", mine)
+	// Output: partition-3 has the primary node-1 and 0 followers; mine: true
 }
 
 func ExampleClusterKit_WaitReady() {

@@ -74,7 +74,7 @@ fi
 
 echo "release check: go get the library, and build the program of the README"
 new_module readme
-awk '/^```go$/ { inside = 1; next } inside && /^```/ { exit } inside' "$root/README.md" >main.go
+awk '/^package main$/ { inside = 1 } inside && /^```/ { exit } inside' "$root/README.md" >main.go
 quietly go get "$library"
 quietly go build -o "$GOBIN/" .
 

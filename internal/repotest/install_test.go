@@ -11,8 +11,6 @@ import (
 	"regexp"
 	"strings"
 	"testing"
-
-	"github.com/skshohagmiah/clusterkit/internal/lab/cluster"
 )
 
 var (
@@ -35,12 +33,16 @@ type newcomer struct {
 // with its uncommitted changes.
 func newNewcomer(t *testing.T) *newcomer {
 	t.Helper()
+	flags, err := exec.CommandContext(t.Context(), "go", "env", "GOFLAGS").Output() // "go env -w" may have set them.
+	if err != nil {
+		t.Fatal(err)
+	}
 	origin := filepath.ToSlash(t.TempDir())
 	user := &newcomer{home: t.TempDir(), dir: ".", bin: t.TempDir()}
 	user.env = append(os.Environ(),
 		"GOBIN="+user.bin,
 		"CGO_ENABLED=0", // shares the build cache of make test
-		"GOFLAGS="+os.Getenv("GOFLAGS")+" -ldflags=-w", // links faster
+		"GOFLAGS="+strings.TrimSpace(string(flags))+" -ldflags=-w", // links faster
 		"GIT_CONFIG_GLOBAL=/dev/null",
 		"GIT_CONFIG_COUNT=1",
 		"GIT_CONFIG_KEY_0=url."+origin+".insteadOf",
@@ -78,7 +80,7 @@ func (u *newcomer) save(t *testing.T, name, content string) {
 }
 
 // follow runs the commands of a page and saves its files, until the page starts nodes. It returns their binary and the
-// variables of each, for startNodes. It omits the targets of make, which install nothing and would run the tests again.
+// variables of each. It omits the targets of make, which install nothing and would run the tests again.
 func (u *newcomer) follow(t *testing.T, page string) (binary string, variables []string) {
 	t.Helper()
 	for _, match := range instruction.FindAllStringSubmatch(readText(t, page), -1) {
@@ -107,19 +109,6 @@ func (u *newcomer) binaryOf(t *testing.T, command string) string {
 		u.run(t, "go build -o "+command+" "+source)
 	}
 	return filepath.Join(u.dir, command)
-}
-
-// checkCLI checks that the newcomer has installed the CLI, and that it lists the nodes.
-func (u *newcomer) checkCLI(t *testing.T, nodes []*cluster.Node) {
-	t.Helper()
-	cli := filepath.Join(u.bin, "clusterkit")
-	status := exec.CommandContext(t.Context(), cli, "status", "--addr", nodes[0].Addr(cluster.HTTP))
-	output, err := status.CombinedOutput()
-	for _, n := range nodes {
-		if err != nil || !strings.Contains(string(output), n.ID) {
-			t.Fatalf("clusterkit status does not list %s; error: %v\n%s", n.ID, err, output)
-		}
-	}
 }
 
 // Until the changelog has a release, no module proxy has this code.

@@ -2,16 +2,15 @@ package repotest
 
 import (
 	"context"
-	"errors"
 	"fmt"
-	"io"
-	"net/http"
 	"os"
+	"os/exec"
 	"path/filepath"
 	"regexp"
 	"runtime"
-	"slices"
+	"strconv"
 	"strings"
+	"syscall"
 	"testing"
 	"time"
 
@@ -30,32 +29,87 @@ var originalCommands = []string{
 		"DATA_DIR=./data/node3",
 }
 
-// TestReadme_ProgramFormsACluster follows README.md from an empty directory. It starts the program three times, sends
-// each node the request that the README shows, runs the CLI, and checks that SIGTERM stops the nodes gracefully.
-func TestReadme_ProgramFormsACluster(t *testing.T) {
+// TestReadme_ValueSurvivesAKill follows README.md from an empty directory. A shell runs its last commands, which start
+// three nodes, store a value, kill a node and read the value. It does so again with the variables of originalCommands.
+func TestReadme_ValueSurvivesAKill(t *testing.T) {
 	t.Parallel()
-	readme := readText(t, "README.md")
-	request := regexp.MustCompile("`curl localhost:8080(/.*?)` prints `(.*?)`").FindStringSubmatch(readme)
 	user := newNewcomer(t)
 	binary, readmeCommands := user.follow(t, "README.md")
-	if request == nil || len(readmeCommands) != 3 {
-		t.Fatal("README.md lacks the three commands that start its program, or the request for it")
+	session := regexp.MustCompile("(?m)^NODE_ID=[^`]*").FindString(readText(t, "README.md"))
+	response := regexp.MustCompile(`(?m)^kill -9 .*\ncurl .* # (.+)`).FindStringSubmatch(session)
+	if response == nil || len(readmeCommands) != 3 {
+		t.Fatal("README.md lacks the three commands that start its program, or the response to a read after kill -9")
 	}
+	user.run(t, `"$GOBIN/clusterkit" version`)
+
 	for name, commands := range map[string][]string{"readme": readmeCommands, "original": originalCommands} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			nodes := startNodes(t, binary, commands)
-			waitForOneOwner(t, nodes, request[1], request[2])
-			user.checkCLI(t, nodes)
-			if runtime.GOOS == "windows" { // It has no SIGTERM.
-				return
+			script := session
+			for i, command := range commands {
+				script = strings.Replace(script, readmeCommands[i], command, 1)
 			}
-			for _, n := range slices.Backward(nodes) {
-				if err := errors.Join(n.Stop(), n.ExitErr()); err != nil {
-					t.Errorf("%s did not stop gracefully: %v", n.ID, err)
-				}
+			script = withFreePorts(t, script, commands)
+			if runtime.GOOS != "windows" { // It has no SIGTERM, so its nodes cannot stop gracefully.
+				script = regexp.MustCompile(`(?m) &$`).ReplaceAllLiteralString(script, " & pids+=($!)")
+				script += "wait ${pids[1]}\nwait ${pids[2]}\n"
+			}
+			if got, want := runSession(t, binary, script), response[1]+"\n"; got != want {
+				t.Errorf("the commands printed %q, want %q", got, want)
 			}
 		})
+	}
+}
+
+// withFreePorts changes the ports in a script that starts a node with each list of variables, because other programs
+// may use them. It adds variables for the two ports that a node would derive.
+func withFreePorts(t *testing.T, script string, commands []string) string {
+	t.Helper()
+	var ports []string
+	for i, command := range commands {
+		n, err := cluster.NewNode(cluster.Spec{Dir: t.TempDir()}, i+1)
+		if err != nil {
+			t.Fatal(err)
+		}
+		t.Cleanup(n.Close)
+		derived := fmt.Sprintf(" RAFT_ADDR=%s GOSSIP_ADDR=%s", n.Addr(cluster.Raft), n.Addr(cluster.Gossip))
+		script = strings.Replace(script, command, command+derived, 1)
+		ports = append(ports, strconv.Itoa(8080+i), strconv.Itoa(n.Ports[cluster.HTTP]))
+	}
+	replacer := strings.NewReplacer(ports...)
+	return regexp.MustCompile(`\b808\d\b`).ReplaceAllStringFunc(script, replacer.Replace)
+}
+
+// runSession runs a script in a new directory that has only the binary, and returns its standard output. Every command
+// must succeed. No job of the shell outlives it.
+func runSession(t *testing.T, binary, script string) string {
+	t.Helper()
+	ctx, cancel := context.WithTimeout(t.Context(), 2*time.Minute)
+	defer cancel()
+	const prepare = `trap 'kill -9 $(jobs -p) 2>/dev/null || true; tail -n 100 *.log >&2' EXIT; cp "$1" .` + "\n"
+	var trace strings.Builder
+	cmd := exec.CommandContext(ctx, "bash", "-exc", prepare+script, "bash", filepath.ToSlash(binary))
+	cmd.Dir, cmd.Stderr = t.TempDir(), &trace
+	cmd.Cancel = func() error { return cmd.Process.Signal(syscall.SIGTERM) } // SIGKILL would skip the trap.
+	cmd.WaitDelay = 10 * time.Second
+	output, err := cmd.Output()
+	t.Logf("the commands, and the logs of the nodes:\n%s", &trace)
+	if err != nil {
+		t.Fatalf("a command failed: %v; the output was %q", err, output)
+	}
+	return string(output)
+}
+
+// The example runs, so it shows that the lookups work immediately after Start.
+func TestReadme_FirstSnippetIsAnExample(t *testing.T) {
+	t.Parallel()
+	snippet := goBlock.FindStringSubmatch(readText(t, "README.md"))[1]
+	_, example, _ := strings.Cut(readText(t, "example_test.go"), "\nfunc Example() {\n")
+	example, _, _ = strings.Cut(example, "\n}\n")
+	example = regexp.MustCompile(`\tif err != nil {\n.*\n\t}\n`).ReplaceAllString(example, "")
+	_, calls, _ := strings.Cut(snippet, "\n") // The example creates its node on a network in memory.
+	if missing := missingParagraph(example, strings.ReplaceAll(calls, "\n\n", "\n")); missing != "" {
+		t.Errorf("Example of example_test.go lacks this code of README.md; make the same change in both:\n%s", missing)
 	}
 }
 
@@ -71,9 +125,9 @@ func TestReadme_StartsWithTheTwoCommands(t *testing.T) {
 
 func TestReadme_StaysShort(t *testing.T) {
 	t.Parallel()
-	const maxLines = 150
-	if lines := strings.Count(readText(t, "README.md"), "\n"); lines > maxLines {
-		t.Errorf("README.md has %d lines, want at most %d: move details to the manual", lines, maxLines)
+	const maxWords = 900 // as wc -w counts them, code included
+	if words := len(strings.Fields(readText(t, "README.md"))); words > maxWords {
+		t.Errorf("README.md has %d words, want at most %d: move details to the manual", words, maxWords)
 	}
 }
 
@@ -98,84 +152,4 @@ func readText(t *testing.T, path string) string {
 		t.Fatal(err)
 	}
 	return string(content)
-}
-
-// startNodes runs the binary once for each list of variables. Other programs may use the ports in these lists, so
-// each node gets free ones instead.
-func startNodes(t *testing.T, binary string, commands []string) (nodes []*cluster.Node) {
-	t.Helper()
-	if len(commands) == 0 {
-		t.Fatal("the page has no command that starts a node")
-	}
-	dir := t.TempDir()
-	var replacements []string
-	for i, command := range commands {
-		n, err := cluster.NewNode(cluster.Spec{Dir: dir}, i+1)
-		if err != nil {
-			t.Fatal(err)
-		}
-		t.Cleanup(func() {
-			n.Close()
-			t.Logf("the log of %s:\n%s", n.ID, n.Output())
-		})
-		replacements = append(replacements, fmt.Sprint(":", 8080+i), fmt.Sprint(":", n.Ports[cluster.HTTP]))
-		n.Setenv("DATA_DIR", n.DataPath()) // The default would be in this checkout.
-		for variable := range strings.FieldsSeq(command) {
-			name, value, _ := strings.Cut(variable, "=")
-			if name == "DATA_DIR" {
-				value = filepath.Join(dir, value)
-			}
-			n.Setenv(name, strings.NewReplacer(replacements...).Replace(value))
-		}
-		n.Setenv("RAFT_ADDR", n.Addr(cluster.Raft))
-		n.Setenv("GOSSIP_ADDR", n.Addr(cluster.Gossip))
-		n.Setenv("APP_ADDR", n.Addr(cluster.KV))
-		n.Args = []string{binary}
-		if err := n.Start(); err != nil {
-			t.Fatal(err)
-		}
-		nodes = append(nodes, n)
-	}
-	return nodes
-}
-
-// waitForOneOwner waits until the nodes have shared the partitions, and only one gives the owner's response to path.
-func waitForOneOwner(t *testing.T, nodes []*cluster.Node, path, ownerResponse string) {
-	t.Helper()
-	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
-	defer cancel()
-	watcher := cluster.Watch(ctx, nodes)
-	defer watcher.Stop()
-	if err := watcher.Wait(ctx, "one cluster", cluster.Views.Settled); err != nil {
-		t.Fatal(err)
-	}
-	otherResponse := strings.Replace(ownerResponse, "true", "false", 1)
-	want := []string{otherResponse, otherResponse, ownerResponse}
-	err := cluster.Poll(ctx, "one owner", func() error {
-		var got []string
-		for _, n := range nodes {
-			got = append(got, getText(t, n.URL(cluster.HTTP, path)))
-		}
-		if slices.Sort(got); !slices.Equal(got, want) {
-			return fmt.Errorf("GET %s = %q, want %q", path, got, want)
-		}
-		return nil
-	})
-	if err != nil {
-		t.Fatal(err)
-	}
-}
-
-func getText(t *testing.T, url string) string {
-	t.Helper()
-	response, err := http.Get(url)
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer response.Body.Close()
-	body, err := io.ReadAll(response.Body)
-	if err != nil {
-		t.Fatal(err)
-	}
-	return strings.TrimSpace(string(body))
 }
