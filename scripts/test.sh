@@ -88,6 +88,13 @@ need_prometheus() {
 	fi
 }
 
+need_haproxy() {
+	if ! command -v haproxy >/dev/null; then
+		echo "haproxy is missing: install the package haproxy, and add /usr/sbin to PATH" >&2
+		return 1
+	fi
+}
+
 # The quick tier
 
 step_vet() { ## gofmt and go vet
@@ -134,13 +141,13 @@ step_redis() { ## examples/redis on real processes; needs redis-server
 	in_modules examples run_tests -count=1 -tags redis ./redis
 }
 
-step_alerts() { ## the alert rules on written series and cells of the matrix, and the manual's scrape; needs Prometheus
+step_alerts() { ## the alert rules, and the manual's three hosts with their monitoring; needs Prometheus and HAProxy
 	need_prometheus
+	need_haproxy
 	promtool check config deploy/monitoring/prometheus.yml
 	promtool test rules deploy/monitoring/*_test.yml
 	run_tests -short -run '^TestAlerts' $matrix -args -promtool promtool
-	build_node
-	run_tests -count=1 -run '^TestManual' ./deploy/monitoring -args -node "$PWD/bin/tableserver" -prometheus prometheus
+	run_tests -count=1 -run '^TestManual' ./deploy/monitoring -args -haproxy haproxy -prometheus prometheus
 }
 
 # The long tier. Some steps measure time, CPU or memory, and need an idle machine.

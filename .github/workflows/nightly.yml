@@ -21,7 +21,7 @@ jobs:
         with:
           go-version-file: go.mod
           cache-dependency-path: "**/go.sum"
-      - run: sudo apt-get update -q && sudo apt-get install -y -q strace libnss3-tools
+      - run: sudo apt-get update -q && sudo apt-get install -y -q strace libnss3-tools prometheus
       - run: sudo env "PATH=$PATH" make test-long
 
   fuzz:

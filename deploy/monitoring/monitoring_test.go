@@ -1,6 +1,6 @@
 // Package monitoring tests the Prometheus configuration and alert rules in this directory, which
 // docs/monitoring.md describes. The tests run a real Prometheus against a cluster and kill nodes. Run them
-// with `scripts/test.sh monitoring`.
+// with `scripts/test.sh alerts monitoring`.
 package monitoring
 
 import (
@@ -13,6 +13,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"slices"
 	"strings"
 	"syscall"
 	"testing"
@@ -24,6 +25,7 @@ import (
 var (
 	node       = flag.String("node", "", "path of the node binary (examples/tableserver)")
 	prometheus = flag.String("prometheus", "", "path of the prometheus binary")
+	haproxy    = flag.String("haproxy", "", "path of the haproxy binary")
 )
 
 // promServer is a Prometheus process that scrapes a cluster.
@@ -82,10 +84,10 @@ func must(t *testing.T, err error) {
 	}
 }
 
-// needPrograms returns a context that limits a test with real processes.
-func needPrograms(t *testing.T, timeout time.Duration) context.Context {
-	if *node == "" || *prometheus == "" {
-		t.Skip("`scripts/test.sh monitoring` runs this: it needs a node program and Prometheus")
+// needPrograms skips the test unless flags have named all programs. It returns a context that limits the test.
+func needPrograms(t *testing.T, timeout time.Duration, programs ...string) context.Context {
+	if slices.Contains(programs, "") {
+		t.Skip("`scripts/test.sh alerts monitoring` runs this: it needs other programs, such as Prometheus")
 	}
 	ctx, cancel := context.WithTimeout(t.Context(), timeout)
 	t.Cleanup(cancel)
@@ -102,7 +104,7 @@ func readFile(t *testing.T, name string) string {
 // startMonitoredCluster returns when Prometheus has scraped three healthy nodes, with the configuration in this
 // directory.
 func startMonitoredCluster(t *testing.T) (*cluster.Cluster, *promServer) {
-	ctx := needPrograms(t, 5*time.Minute)
+	ctx := needPrograms(t, 5*time.Minute, *node, *prometheus)
 	c, err := cluster.New(ctx, *node, cluster.Spec{Dir: t.TempDir(), Nodes: 3, Partitions: 16, Secret: true})
 	must(t, err)
 	t.Cleanup(func() { c.Close() })
