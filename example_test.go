@@ -215,7 +215,8 @@ func ExampleAdmin_Plan() {
 	// false true
 }
 
-func ExampleClusterKit_Watch() {
+// Any node can wait until a flag has been set, by following the topology.
+func ExampleClusterKit_WaitVersion() {
 	ck, stop := newExampleNode()
 	defer stop()
 	if err := ck.Start(); err != nil {
@@ -225,16 +226,12 @@ func ExampleClusterKit_Watch() {
 	if err := ck.WaitReady(ctx); err != nil {
 		log.Fatal(err)
 	}
-	startVersion := ck.Snapshot().Version
 	if err := ck.CustomData().Set(ctx, "flags/dark-mode", []byte("on")); err != nil {
 		log.Fatal(err)
 	}
-	for update, err := range ck.Watch(ctx, startVersion) {
-		if err != nil {
-			log.Fatal(err) // ErrCompacted: take a Snapshot and watch from there
-		}
-		if update.After.Datum("flags/dark-mode") != nil {
-			break
+	for current := ck.Snapshot(); current.Datum("flags/dark-mode") == nil; current = ck.Snapshot() {
+		if err := ck.WaitVersion(ctx, current.Version+1); err != nil {
+			log.Fatal(err)
 		}
 	}
 	value, _ := ck.CustomData().Get("flags/dark-mode")
@@ -542,19 +539,15 @@ func startTwoExampleNodes() (*clusterkit.ClusterKit, func()) {
 
 // waitForPartition returns partition-0 as soon as it satisfies the condition.
 func waitForPartition(ck *clusterkit.ClusterKit, condition func(*clusterkit.Partition) bool) *clusterkit.Partition {
-	current := ck.Snapshot()
-	if condition(current.Partitions[0]) {
-		return current.Partitions[0]
-	}
-	for update, err := range ck.Watch(context.Background(), current.Version) {
-		if err != nil {
+	for {
+		current := ck.Snapshot()
+		if condition(current.Partitions[0]) {
+			return current.Partitions[0]
+		}
+		if err := ck.WaitVersion(context.Background(), current.Version+1); err != nil {
 			log.Fatal(err)
 		}
-		if p := update.After.Partitions[0]; condition(p) {
-			return p
-		}
 	}
-	return nil
 }
 
 // An export takes as long as one ordinary request for each 100 rows. The route counts it only as 1, so the handler

@@ -3,12 +3,10 @@ package clusterkit
 import (
 	"context"
 	"fmt"
-	"iter"
 	"strconv"
 	"strings"
 
 	"github.com/skshohagmiah/clusterkit/internal/node"
-	"github.com/skshohagmiah/clusterkit/internal/topology"
 )
 
 // GetPartition returns the key's partition from the latest topology that this node has applied.
@@ -90,61 +88,8 @@ func (c *ClusterKit) Snapshot() *Topology {
 	return c.node.Ownership.Lookups().Topology()
 }
 
-// TopologyUpdate is the difference between two versions of the topology. See [ClusterKit.Watch].
-type TopologyUpdate struct {
-	// Before and After are the two versions. To resume watching later, pass After.Version to Watch.
-	Before, After *Topology
-	// Changes lists the partitions that differ, in index order. To find other changes, such as to nodes, compare
-	// Before and After.
-	Changes []PartitionChange
-}
-
-// PartitionChange is a partition that differs between two versions of the topology.
-type PartitionChange struct {
-	// Before is the older version, or nil for a new partition. After is the newer version.
-	Before, After *Partition
-}
-
-// publicUpdate returns the update from before to after, in which the given partitions have changed.
-func publicUpdate(before, after *Topology, changes []topology.Change) TopologyUpdate {
-	publicChange := func(c topology.Change) PartitionChange {
-		change := PartitionChange{After: after.Partitions[c.After.Index]}
-		if c.Before != nil {
-			change.Before = before.Partitions[c.Before.Index]
-		}
-		return change
-	}
-	return TopologyUpdate{Before: before, After: after, Changes: convertEach(changes, publicChange)}
-}
-
-// Watch yields the changes of the topology after the version from. Pass the Version of a Snapshot
-// or of the last update that you received. The sequence ends when ctx is done or the node stops.
-// Nothing is queued for a slow consumer, which receives fewer and larger updates instead.
-//
-// The only error is ErrCompacted, and it ends the sequence. It means that the node does not have
-// the version, because it is too old or belongs to another cluster. A node retains about 1,000
-// versions of a small cluster. Take a new Snapshot and watch from its Version.
-func (c *ClusterKit) Watch(ctx context.Context, from uint64) iter.Seq2[TopologyUpdate, error] {
-	return func(yield func(TopologyUpdate, error) bool) {
-		latest := c.node.Ownership.Lookups().Projection() // Its records spare each watcher a copy of them all.
-		for update, err := range c.node.Watch(ctx, from) {
-			if err != nil {
-				yield(TopologyUpdate{}, err)
-				return
-			}
-			if latest.State != update.Before {
-				latest = latest.Next(update.Before)
-			}
-			before := latest.Public
-			latest = latest.Next(update.After)
-			if !yield(publicUpdate(before, latest.Public, update.Changes), nil) {
-				return
-			}
-		}
-	}
-}
-
-// WaitVersion blocks until this node has applied the given topology version or a later one.
+// WaitVersion blocks until this node has applied the given topology version or a later one. To follow the topology,
+// take a Snapshot, wait for its Version plus one, and repeat. A slow caller skips versions.
 // The error is ctx.Err(), or ErrStopped if the node stops first.
 func (c *ClusterKit) WaitVersion(ctx context.Context, version uint64) error {
 	return c.node.Ownership.WaitVersion(ctx, version)

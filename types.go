@@ -266,8 +266,6 @@ var (
 	// ErrShutdownIncomplete means that Stop or Shutdown did not wait for some of the node's work, such as
 	// the hooks that flush a partition before another node takes over. The node stops regardless.
 	ErrShutdownIncomplete = node.ErrShutdownIncomplete
-	// ErrCompacted means that Watch was given a version that the node no longer retains.
-	ErrCompacted = node.ErrCompacted
 )
 
 // Errors about the outcome of an operation. Test for them with errors.Is. Packages client and

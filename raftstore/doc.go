@@ -1,6 +1,6 @@
 // Package raftstore replicates the cluster topology with Raft. It is not public API, and may change in any release.
 //
-// An application reads the replicated topology with [ClusterKit.Snapshot] and [ClusterKit.Watch]. Calls such as
+// An application reads the replicated topology with [ClusterKit.Snapshot]. Calls such as
 // [CustomData.Set] and the operations of [Admin] commit entries to its log.
 //
 // Suppose that node-3 crashes, and that node-1 leads five voters. The planner passes the command "node-3 has failed" to
@@ -68,7 +68,6 @@
 // Raft configuration with one that lists only the survivors.
 //
 // [ClusterKit.Snapshot]: https://pkg.go.dev/github.com/skshohagmiah/clusterkit#ClusterKit.Snapshot
-// [ClusterKit.Watch]: https://pkg.go.dev/github.com/skshohagmiah/clusterkit#ClusterKit.Watch
 // [CustomData.Set]: https://pkg.go.dev/github.com/skshohagmiah/clusterkit#CustomData.Set
 // [Admin]: https://pkg.go.dev/github.com/skshohagmiah/clusterkit#Admin
 // [admission]: https://pkg.go.dev/github.com/skshohagmiah/clusterkit/raftstore/admission

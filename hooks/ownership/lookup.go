@@ -46,14 +46,6 @@ func (l Lookups) Topology() *public.Topology {
 	return &public.Topology{}
 }
 
-// Projection returns the latest published topology in both forms, or the zero Projection before the first Publish.
-func (l Lookups) Projection() topology.Projection {
-	if v := l.m.view.Load(); v != nil {
-		return topology.Projection{State: v.topology, Public: v.public}
-	}
-	return topology.Projection{}
-}
-
 // GetPartition returns the partition that contains key, or ErrNotReady before the first Publish.
 func (l Lookups) GetPartition(key string) (*public.Partition, error) {
 	v := l.m.view.Load()

@@ -11,8 +11,6 @@ package publish
 
 import (
 	"context"
-	"errors"
-	"iter"
 	"log/slog"
 
 	"github.com/skshohagmiah/clusterkit/hooks/ownership"
@@ -80,45 +78,5 @@ func (p *Publisher) publishTopology(ctx context.Context, t *topology.Topology) e
 	return nil
 }
 
-// historyLength is how many published topologies a node keeps for watchers, unless they change many partitions.
+// historyLength is how many published topologies a node keeps for event streams, unless they change many partitions.
 const historyLength = 1024
-
-// ErrCompacted means that a watcher has asked for a version that is no longer in the history.
-var ErrCompacted = errors.New("clusterkit: the version has been compacted: watch from a Snapshot")
-
-// Watch yields the topology updates that follow fromVersion. Version 0 is an empty topology.
-// One update can span several versions. Watch yields ErrCompacted if fromVersion is no longer in the
-// history. The sequence ends without an error when ctx is done or the node stops.
-func Watch(
-	ctx context.Context, manager *ownership.Manager, published *history.History, fromVersion uint64,
-) iter.Seq2[topology.Update, error] {
-	return func(yield func(topology.Update, error) bool) {
-		var before, after *topology.Topology // before is nil until the starting version is found
-		hasUpdate := func() (bool, error) {
-			after = manager.Topology()
-			if before == nil && after.Bootstrapped() {
-				if fromVersion == 0 {
-					before = &topology.Topology{}
-				} else {
-					before = published.Get(fromVersion)
-				}
-				if before == nil && fromVersion < after.Version {
-					return false, ErrCompacted
-				}
-			}
-			return before != nil && after.Version > before.Version, nil
-		}
-		for {
-			if err := manager.WaitUntil(ctx, hasUpdate); err != nil {
-				if errors.Is(err, ErrCompacted) {
-					yield(topology.Update{}, err)
-				}
-				return
-			}
-			if !yield(topology.Update{Before: before, After: after, Changes: topology.Diff(before, after)}, nil) {
-				return
-			}
-			before = after
-		}
-	}
-}

@@ -34,12 +34,11 @@ import (
 
 // Sentinel errors. Package clusterkit exports them and documents how to handle each one.
 var (
-	ErrNotReady  = ownership.ErrNotReady
-	ErrStarted   = tablehost.ErrStarted
-	ErrStopped   = ownership.ErrStopped
-	ErrRefused   = join.ErrRefused
-	ErrCompacted = publish.ErrCompacted
-	ErrLeft      = join.ErrLeft
+	ErrNotReady = ownership.ErrNotReady
+	ErrStarted  = tablehost.ErrStarted
+	ErrStopped  = ownership.ErrStopped
+	ErrRefused  = join.ErrRefused
+	ErrLeft     = join.ErrLeft
 
 	ErrShutdownIncomplete = errors.New("clusterkit: the shutdown was cut short")
 )

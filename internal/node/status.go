@@ -1,11 +1,8 @@
 package node
 
 import (
-	"context"
-	"iter"
 	"time"
 
-	"github.com/skshohagmiah/clusterkit/hooks/publish"
 	ckhttp "github.com/skshohagmiah/clusterkit/http"
 	"github.com/skshohagmiah/clusterkit/internal/node/membership"
 	"github.com/skshohagmiah/clusterkit/internal/status/failover"
@@ -126,8 +123,3 @@ func (n *Node) Failovers() *failover.Recorder { return n.failovers }
 
 // History returns the recently published topologies.
 func (n *Node) History() *history.History { return &n.history }
-
-// Watch yields the topology updates that follow fromVersion; see publish.Watch.
-func (n *Node) Watch(ctx context.Context, fromVersion uint64) iter.Seq2[topology.Update, error] {
-	return publish.Watch(ctx, &n.Ownership, &n.history, fromVersion)
-}

@@ -7,16 +7,6 @@ type Change struct {
 	Before, After *Partition
 }
 
-// Update describes the difference between two versions of the topology. Versions in quick succession may be merged
-// into one update, but a watcher always receives the latest version.
-type Update struct {
-	// Before and After are the two versions. To resume watching later, start from After.Version.
-	Before, After *Topology
-	// Changes lists the partitions that differ, in index order. To find other changes, such as to nodes, compare
-	// Before and After.
-	Changes []Change
-}
-
 // Diff returns the partitions that differ between two topologies, in index order. A nil topology has no partitions.
 //
 // Successive versions share unchanged partitions, so Diff usually costs one pointer comparison per partition. A

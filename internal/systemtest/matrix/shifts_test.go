@@ -122,10 +122,11 @@ func (w *world) awaitLoadMove(hot []int) {
 	w.t.Helper()
 	node := w.cluster.Node(w.leader())
 	hasMovedForLoad := false
-	for update, err := range node.Watch(w.within(balanceLimit), node.Snapshot().Version) {
-		w.must("wait for a move because of the load", err)
+	ctx := w.within(balanceLimit)
+	for current := node.Snapshot(); node.WaitVersion(ctx, current.Version+1) == nil; {
+		current = node.Snapshot()
 		for _, partition := range hot {
-			if move := update.After.Partitions[partition].Move; move != nil && move.Reason == topology.ReasonLoad {
+			if move := current.Partitions[partition].Move; move != nil && move.Reason == topology.ReasonLoad {
 				if !move.RoleOnly {
 					w.fatalf("balancing by load copies partition %d: %+v", partition, move)
 				}
@@ -133,7 +134,7 @@ func (w *world) awaitLoadMove(hot []int) {
 				w.begin("partition %d moves: %+v", partition, *move)
 			}
 		}
-		if hasMovedForLoad && checkSpread(update.After, hot) == nil {
+		if hasMovedForLoad && checkSpread(current, hot) == nil {
 			w.settle()
 			w.expectService()
 			return

@@ -225,15 +225,14 @@ func compareAndSet(ctx context.Context, t *testing.T, nodes []*Node) {
 	}
 }
 
-func TestCustomData_PutWatchDelete(t *testing.T) {
-	run(t, testCustomDataPutWatchDelete)
+func TestCustomData_PutWaitDelete(t *testing.T) {
+	run(t, testCustomDataPutWaitDelete)
 }
 
-func testCustomDataPutWatchDelete(t *testing.T, c *cluster) {
+func testCustomDataPutWaitDelete(t *testing.T, c *cluster) {
 	nodes := c.form(3)
 	ctx, cancel := context.WithTimeout(t.Context(), waitTimeout)
 	defer cancel()
-	from := nodes[2].Topology().Version
 	value := bytes.Repeat([]byte{0, 255}, topology.MaxDataValue/2)
 	if err := nodes[1].Operator.Operate(ctx, fsm.PutData{Key: "flags/dark", Value: value}); err != nil {
 		t.Fatal(err)
@@ -241,28 +240,11 @@ func testCustomDataPutWatchDelete(t *testing.T, c *cluster) {
 	if d := nodes[1].Topology().Datum("flags/dark"); d == nil || !bytes.Equal(d.Value, value) {
 		t.Error("the stored value is missing or differs")
 	}
-	for u, err := range nodes[2].Watch(ctx, from) {
-		if err != nil {
-			t.Fatal(err)
-		}
-		if d := u.After.Datum("flags/dark"); d != nil {
-			if u.Before.Datum("flags/dark") != nil || u.After.Version <= from {
-				t.Errorf("unexpected update from version %d to %d", u.Before.Version, u.After.Version)
-			}
-			break
-		}
+	if err := nodes[2].Ownership.WaitVersion(ctx, nodes[1].Topology().Version); err != nil {
+		t.Fatal(err)
 	}
-	for _, err := range nodes[2].Watch(ctx, 1) {
-		if !errors.Is(err, clusterkit.ErrCompacted) {
-			t.Errorf("Watch from an unavailable version = %v, want ErrCompacted", err)
-		}
-		break
-	}
-	for u, err := range nodes[2].Watch(ctx, 0) {
-		if err != nil || len(u.Changes) != 16 || u.Before.Bootstrapped() {
-			t.Errorf("Watch from version 0 = %d changes, %v; want 16", len(u.Changes), err)
-		}
-		break
+	if d := nodes[2].Topology().Datum("flags/dark"); d == nil || !bytes.Equal(d.Value, value) {
+		t.Error("another node lacks the value")
 	}
 	compareAndSet(ctx, t, nodes)
 	if err := nodes[0].Operator.Operate(ctx, fsm.PutData{Key: ""}); !errors.Is(err, topology.ErrInvalid) {
