@@ -140,7 +140,8 @@ func TestReadme_HasTheProgramOfThePackageComment(t *testing.T) {
 			program.WriteString(code)
 		}
 	}
-	if program.Len() == 0 || !strings.Contains(readText(t, "README.md"), program.String()) {
+	readme := strings.ReplaceAll(readText(t, "README.md"), "\n\n", "\n") // The loop has skipped the blank lines too.
+	if program.Len() == 0 || !strings.Contains(readme, program.String()) {
 		t.Errorf("README.md does not have this program of doc.go:\n%s", &program)
 	}
 }
