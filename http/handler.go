@@ -319,7 +319,8 @@ func (h *Handler) serveIndex(w http.ResponseWriter, r *http.Request) error {
 func (h *Handler) BootstrappedTopology() (*topology.Topology, error) {
 	t := h.node.Topology()
 	if !t.Bootstrapped() {
-		return nil, codeNotReady.errorf("this node has not learned the topology yet: it is starting or joining")
+		cause := cmp.Or(h.node.Observations().NoQuorumCause, "it is starting or joining")
+		return nil, codeNotReady.errorf("this node has not learned the topology yet: %s", cause)
 	}
 	return t, nil
 }

@@ -25,9 +25,6 @@ const statusTimeout = 3 * time.Second
 func (h *Handler) serveStatus(w http.ResponseWriter, r *http.Request) error {
 	t, err := h.BootstrappedTopology()
 	if err != nil {
-		if cause := h.node.Observations().NoQuorumCause; cause != "" {
-			return codeNotReady.errorf("this node has not learned the topology yet: %s", cause)
-		}
 		return err
 	}
 	if err := h.throttleElements(r, len(t.Nodes)+len(t.Partitions)); err != nil {

@@ -112,7 +112,9 @@ func TestStatus_SaysWhyANodeHasNoTopology(t *testing.T) {
 	t.Parallel()
 	f := newUnbootstrappedNode()
 	f.noQuorumCause = "waiting for node-2"
-	wantInResponse(t, f, "/status", `"not_ready"`, f.noQuorumCause)
+	for _, path := range []string{"/status", "/cluster", "/partitions"} {
+		wantInResponse(t, f, path, `"not_ready"`, f.noQuorumCause)
+	}
 }
 
 func TestStatus_ListsAgreeThatStatesAreUnknownWithoutAQuorum(t *testing.T) {

@@ -62,7 +62,7 @@ var suiteHeadlines = []string{
 func suiteSteps(peers Peers) []string {
 	systems := func(others []string) string { return strings.Join(append([]string{"-system table"}, others...), ",") }
 	return []string{
-		"failover " + systems(peers.Faults) + " -kinds kill-leader,kill-follower,pause-follower -trials 5",
+		"failover " + systems(peers.Faults) + " -kinds kill-follower,kill-leader,pause-follower -trials 5",
 		"lookup",
 		"form -rounds 3",
 		"form -system plain -joins 1 -kill",

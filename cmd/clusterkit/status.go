@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/skshohagmiah/clusterkit/http/httpjson"
+	"github.com/skshohagmiah/clusterkit/internal/status/health"
 	"github.com/skshohagmiah/clusterkit/replica/tableapi"
 	"github.com/skshohagmiah/clusterkit/topology"
 )
@@ -113,7 +114,7 @@ func printStatus(out io.Writer, s clusterStatus) {
 	printFirst(out, s.Pins, func(pin httpjson.Pin) {
 		safePrintf(out, "pinned      %s of %s on %s\n", pin.Pin, pin.Partition, pin.Node)
 	})
-	printProblems(out, s.ProblemLines)
+	printProblems(out, health.Lines(s.Problems))
 	safePrintf(out, "\n")
 	printStatusNodes(out, s)
 }

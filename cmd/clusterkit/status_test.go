@@ -19,18 +19,18 @@ func TestStatus_ShowsEachPart(t *testing.T) {
 	}{
 		{
 			"a problem of a kind that the CLI does not know",
-			`"status":"critical","problem_lines":[
+			`"status":"critical","problems":[
 				{"kind":"new","severity":"critical","message":"it is \u001b[2J hot","advice":"cool it"}]`,
 			[]string{"health      critical", `critical    it is \x1b[2J hot: cool it`},
 		},
-		{"many problems", `"problem_lines":[` + strings.Repeat(`{},`, maxListed+1) + `{}]`, []string{"and 2 more"}},
+		{"many problems", `"problems":[` + strings.Repeat(`{},`, maxListed+1) + `{}]`, []string{"and 2 more"}},
 		{
 			"causes and consequences",
-			`"problem_lines":[
+			`"problems":[
 				{"severity":"critical","message":"offline","advice":"promote","incident":{"id":1,"consequence":true}},
 				{"severity":"degraded","message":"a job fails","advice":"fix it"},
 				{"severity":"degraded","message":"b is down","advice":"start it","incident":{"id":1}},
-				{"severity":"degraded","message":"few replicas","advice":"start it","error":"full",
+				{"severity":"degraded","message":"few replicas","advice":"promote","error":"full",
 					"incident":{"id":1,"consequence":true,"repeats_advice":true}}]`,
 			[]string{"cluster version 0\n" +
 				"degraded    b is down: start it\n" +
@@ -40,7 +40,7 @@ func TestStatus_ShowsEachPart(t *testing.T) {
 		},
 		{
 			"many causes hide neither their consequence nor another problem",
-			`"problem_lines":[{"message":"offline","incident":{"id":1,"consequence":true}},{"message":"damaged"}` +
+			`"problems":[{"message":"offline","incident":{"id":1,"consequence":true}},{"message":"damaged"}` +
 				strings.Repeat(`,{"incident":{"id":1}}`, maxListed+3) + `]`,
 			[]string{"and 3 more", "-> offline", "damaged"},
 		},
@@ -82,9 +82,9 @@ func TestStatus_ShowsTheErrorsOfProblemsToAnOperator(t *testing.T) {
 	t.Parallel()
 	addr := startFakeNode(t, map[string]http.HandlerFunc{
 		"/status": func(w http.ResponseWriter, r *http.Request) {
-			fields := `"redacted":true,"problem_lines":[{"advice":"see the log"}]`
+			fields := `"redacted":true,"problems":[{"advice":"see the log"}]`
 			if r.Header.Get("Authorization") == "Bearer operator" {
-				fields = `"problem_lines":[{"error":"a bug"}]`
+				fields = `"problems":[{"error":"a bug"}]`
 			}
 			respondWithStatus(fields)(w, r)
 		},

@@ -26,7 +26,7 @@ func startMachineNode(t *testing.T) (addr string) {
 		"/partitions": respond(`{"count":1,"partitions":[{"id":"partition-3"}]}`),
 		"/status": respondWithStatus(`"tables":{"tables":[{` + ledger + `}],"copies":[` + snapshot + `]},` +
 			`"problems":[{"kind":"machine_stopped","subject":{"node":"node-1","name":"ledger"}}],` +
-			`"problem_lines":[{"message":"ledger has stopped"}]`),
+			`"problems":[{"message":"ledger has stopped"}]`),
 		"/verify": respondWith(http.StatusOK, "application/x-ndjson", `{"done":true,"uncompared_machines":["ledger"]}`),
 	})
 }

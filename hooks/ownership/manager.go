@@ -32,7 +32,8 @@ import (
 
 var (
 	// ErrNotReady means that the node has not published a topology yet.
-	ErrNotReady = fsm.OutcomeUnavailable.Errorf("clusterkit: this node has not learned the topology yet")
+	ErrNotReady = fsm.OutcomeUnavailable.Errorf("clusterkit: this node has not learned the topology yet: " +
+		"start it, and enough other nodes for a quorum")
 	// ErrStopped means that the node has stopped.
 	ErrStopped = fsm.OutcomeUnavailable.Errorf("clusterkit: stopped")
 

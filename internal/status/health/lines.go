@@ -92,8 +92,7 @@ func gist(p *public.Problem, text string) string {
 	})
 }
 
-// lineOf returns the first problem of a group, with the other nodes in its message. A node's error and its command to
-// skip follow its ID, unless they are those of the first node.
+// lineOf returns the first problem of a group, with the other nodes in its message.
 func lineOf(group []*public.Problem) public.Problem {
 	line := *group[0]
 	line.Subject.Partitions = nil // They may be thousands, and the message says enough.
@@ -101,19 +100,31 @@ func lineOf(group []*public.Problem) public.Problem {
 		return line
 	}
 	var others []string
+	firstWith := make(map[string]string) // the first node with each difference
 	for _, p := range group[1:] {
-		other, skip := p.Subject.Node, skipArguments.FindStringSubmatch(p.Advice)
-		if skip != nil && skip[0] != skipArguments.FindString(line.Advice) {
-			other += fmt.Sprintf(" (%s, command %s)", skip[1], skip[2])
+		difference := describeDifference(p, &line)
+		if first, isRepeated := firstWith[difference]; isRepeated {
+			difference = " (as " + first + ")"
+		} else if difference != "" {
+			firstWith[difference] = p.Subject.Node
 		}
-		if gist(p, p.Error) != gist(&line, line.Error) {
-			other += describeError(p)
-		}
-		others = append(others, other)
+		others = append(others, p.Subject.Node+difference)
 	}
 	line.Message += describeError(&line) + "; likewise for " + nameFirst(others, maxNamedNodes-1)
 	line.Error = ""
 	return line
+}
+
+// describeDifference returns the command to skip and the error of p, unless they are those of first.
+func describeDifference(p, first *public.Problem) (text string) {
+	skip := skipArguments.FindStringSubmatch(p.Advice)
+	if skip != nil && skip[0] != skipArguments.FindString(first.Advice) {
+		text = fmt.Sprintf(" (%s, command %s)", skip[1], skip[2])
+	}
+	if gist(p, p.Error) != gist(first, first.Error) {
+		text += describeError(p)
+	}
+	return text
 }
 
 func describeError(p *public.Problem) string {

@@ -49,6 +49,10 @@ func TestLines_JoinOnlyWhatSaysTheSame(t *testing.T) {
 			[]public.Problem{failingJob("z", "500", 1), failingJob("b", "403", 1), failingJob("c", "500", 1)},
 			[]string{"(last error: 500); likewise for b (last error: 403), c"},
 		},
+		"the same other error twice": {
+			[]public.Problem{failingJob("z", "500", 1), failingJob("b", "403", 1), failingJob("c", "403", 1)},
+			[]string{"likewise for b (last error: 403), c (as b)"},
+		},
 		"another command to skip": {
 			[]public.Problem{
 				stoppedMachine("z", "m", 1, 7), stoppedMachine("b", "m", 1, 7), stoppedMachine("c", "m", 2, 9),
