@@ -285,7 +285,7 @@ func (c *Client) send(client apiClient, req *http.Request) (*http.Response, erro
 }
 
 var (
-	errPlaintextToken = fmt.Errorf("%w: use WithSecret or WithCertificates, or WithInsecureToken on a trusted network",
+	errPlaintextToken = fmt.Errorf("%w: use WithCertificates or WithSecret, or WithInsecureToken on a trusted network",
 		clientauth.ErrPlaintext)
 	errForeignChallenge = errors.New("a server that is not a node asks for credentials: " +
 		"check the address, and let proxies pass on the header WWW-Authenticate")
@@ -335,7 +335,7 @@ func (c *Client) fetch(ctx context.Context, from source, wait time.Duration, onR
 				"any certificate that the cluster requires to WithCertificates", resp.StatusCode),
 		}
 	case http.StatusBadRequest:
-		return errors.New("GET /cluster returned 400: if the node requires HTTPS, use WithSecret or WithCertificates")
+		return errors.New("GET /cluster returned 400: if the node requires HTTPS, use WithCertificates or WithSecret")
 	default:
 		return fmt.Errorf("GET /cluster returned %d", resp.StatusCode)
 	}

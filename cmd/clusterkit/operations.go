@@ -115,7 +115,7 @@ func (c *operationFlags) runWhenAllowed(e *env, w waitFlags, path string, body a
 		err = w.waitUntilDone(e, func(ctx context.Context) (string, error) {
 			err := c.post(ctx, path, body, &result)
 			if hasErrorCode(err, "conflict") {
-				return err.Error(), nil
+				return "retrying until the cluster allows it, or you interrupt: " + err.Error(), nil
 			}
 			return "", err
 		})

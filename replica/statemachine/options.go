@@ -73,9 +73,9 @@ func WithVersion(n int) Option { return Option{func(o *options) { o.version = n 
 // ClusterKit compares only checksums of the same version, so nothing checks that build: give it no other change. Each
 // node keeps its old states, and health has the warning machine_set_aside until you delete them.
 //
-// Running replicas do check the next build with that version, even a fix, so roll a faulty build back. Nothing checks
-// that next build if you have only one replica, or restart all together. You rarely need a version if Checksum skips a
-// new field while that is empty.
+// If that build turns out to be faulty, roll it back. A fix would be compared with its faulty replicas, and so would
+// differ. Nothing checks the build after it if you have only one replica, or restart all together. You rarely need a
+// version if Checksum skips a new field while that is empty.
 func WithChecksumVersion(n int) Option { return Option{func(o *options) { o.checksumVersion = n }} }
 
 // WithTimeout limits a call whose context has no deadline. It does not limit the function of Read. The default is 10 s.
