@@ -50,8 +50,7 @@ func (c *removeCmd) Run(e *env) error {
 		if c.wantsJSON() {
 			out = e.stderr
 		}
-		isAffected := func(p httpjson.Partition) bool { return isOfflineOn(p, c.Node) }
-		if err := showPositions(e.ctx, &c.apiClient, out, isAffected, 1); err != nil || c.DryRun {
+		if err := showRemoval(e.ctx, &c.apiClient, out, c.Node); err != nil || c.DryRun {
 			return err
 		}
 	}

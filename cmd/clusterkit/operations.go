@@ -244,8 +244,14 @@ func (c *promoteCmd) Run(e *env) error {
 		}
 		return isOfflineOn(p, c.Node) || (isOffline(p) && len(p.Replicas) == 0)
 	}
-	if err := showPositions(e.ctx, &c.apiClient, e.stdout, isAffected, 0); err != nil {
+	affected, err := showPositions(e.ctx, &c.apiClient, e.stdout, isAffected)
+	if err != nil {
 		return err
+	}
+	for _, p := range affected {
+		if len(p.Replicas) == 0 {
+			safePrintf(e.stdout, "%s %s.\n", p.ID, restartsEmpty)
+		}
 	}
 	if err := c.showStoppedMachines(e); err != nil {
 		safePrintf(e.stderr, "warning: the effect on state machines is unknown: %v\n", err)

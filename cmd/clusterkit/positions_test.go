@@ -52,6 +52,54 @@ func TestPositions_NameThePartitionsThatRestartEmpty(t *testing.T) {
 	}
 }
 
+func TestRemove_SaysWhatBecomesOfEachPartition(t *testing.T) {
+	t.Parallel()
+	const nodes = `"nodes":[{"id":"gone","status":"down"},{"id":"down-1","status":"down"},
+		{"id":"down-2","status":"down"},{"id":"up-1","status":"active"},{"id":"up-2","status":"active"},
+		{"id":"no-store","status":"active","marks":["store down"]}]`
+	for _, tc := range []struct{ state, others, want string }{
+		{"offline", ``, "restarts EMPTY with this command, because no replica of it remains."},
+		{
+			"offline", `,{"node":"down-1"}`,
+			"then still waits for down-1, which is down. If you give that up too, the partition restarts empty.",
+		},
+		{
+			"offline", `,{"node":"down-1"},{"node":"down-2"}`,
+			"then still waits for down-1 and down-2, which are down. " +
+				"If you give those up too, the partition restarts empty.",
+		},
+		{"offline", `,{"node":"no-store"}`, "then still waits for no-store, which is down."},
+		{
+			"offline", `,{"node":"up-1"},{"node":"up-2"}`,
+			"then continues with the data on up-1 or up-2, and loses any write that only gone has.\n",
+		},
+		{
+			"offline", `,{"node":"up-1"},{"node":"down-1"}`,
+			"may then still wait for down-1, which is down. " +
+				"If you give that up too, the partition continues with the data on up-1.",
+		},
+		{
+			"offline", `,{"node":"up-1","incomplete":true}`,
+			`then has only an incomplete copy, on up-1. If it stays offline, see "clusterkit promote".`,
+		},
+		{
+			"offline", `,{"node":"up-1","incomplete":true},{"node":"down-1"}`,
+			"may then still wait for down-1, which is down. " +
+				"If you give that up too, the partition has only an incomplete copy.",
+		},
+		{"unknown", `,{"node":"up-1"}`, "then has replicas on up-1. Without a quorum, their state is unknown."},
+	} {
+		partitions := `{"count":1,"partitions":[{"id":"partition-0","epoch":2,"state":"` + tc.state +
+			`","replicas":[{"node":"gone"}` + tc.others + `]}]}`
+		addr := startFakeNode(t, map[string]http.HandlerFunc{
+			"/partitions": respondWith(http.StatusOK, "application/json", partitions),
+			"/status":     respondWithStatus(nodes),
+		})
+		_, stdout, stderr := runCLI(t.Context(), "remove", "gone", "--force", "--dry-run", "--addr", addr)
+		wantContains(t, "the dry run", stdout+stderr, "\npartition-0 "+tc.want)
+	}
+}
+
 func TestDryRun_ShowsTheLastKnownPositionsWithoutAQuorum(t *testing.T) {
 	t.Parallel()
 	const partitions = `{"count":1,"partitions":[
