@@ -52,7 +52,14 @@ func (*machineSkipCmd) Help() string {
 // Run skips the command.
 func (c *machineSkipCmd) Run(e *env) error {
 	body := tableapi.MachineOperation{Partition: c.Partition, Index: c.Index, AcceptLoss: c.AcceptLoss}
-	return c.runOperation(e, tablePath(c.Name)+"/skip", body)
+	if err := c.runOperation(e, tablePath(c.Name)+"/skip", body); err != nil || c.wantsJSON() {
+		return err
+	}
+	safePrintf(e.stdout, "Skipped command %d of state machine %q in %s.\n"+
+		"Stop its caller from sending it again. The nodes that stopped at the command have logged its key.\n"+
+		"If the machine stops at another command, \"clusterkit status\" shows that one.\n",
+		c.Index, c.Name, c.Partition)
+	return nil
 }
 
 type machineRepairCmd struct {

@@ -1,6 +1,7 @@
 package main
 
 import (
+	"encoding/json"
 	"io"
 	"net/http"
 	"net/http/httptest"
@@ -22,5 +23,23 @@ func TestMachineSkip_SendsTheExactIndexAndTheConsent(t *testing.T) {
 		"machine", "skip", "kv", "partition-4", "4611686018427387907", "--accept-loss", "--addr", server.URL)
 	if code != exitOK {
 		t.Errorf("got exit %d: %s", code, stderr)
+	}
+}
+
+func TestMachineSkip_SaysWhatItHasSkippedAndWhatToDoNext(t *testing.T) {
+	t.Parallel()
+	addr := startFakeNode(t, map[string]http.HandlerFunc{
+		"/tables/kv/skip": respondWith(http.StatusOK, "application/json", `{"version":7}`),
+	})
+	args := []string{"machine", "skip", "kv", "partition-4", "900", "--addr", addr}
+
+	_, stdout, stderr := runCLI(t.Context(), args...)
+	wantContains(t, "the skip", stdout+stderr, `Skipped command 900 of state machine "kv" in partition-4`,
+		"have logged its key", `"clusterkit status"`)
+
+	_, stdout, stderr = runCLI(t.Context(), append(args, "--json")...)
+	var result operationResult
+	if err := json.Unmarshal([]byte(stdout), &result); err != nil || result.Version != 7 {
+		t.Errorf("got %q, want only the result as JSON: %v", stdout+stderr, err)
 	}
 }

@@ -31,7 +31,8 @@
 //
 // If a command fails on every replica, the machine of that partition stops, and its calls fail with ErrStopped.
 // Deploy a build that can apply the command, which loses nothing. Or run "clusterkit machine skip", which skips only
-// that command. docs/problems.md#machine_stopped has the steps, and docs/state-machines.md is a guide to the package.
+// that command. Each replica logs the command's key, so that you can find its caller. docs/problems.md#machine_stopped
+// has the steps, and docs/state-machines.md is a guide to the package.
 //
 // Package [github.com/skshohagmiah/clusterkit/replica/statemachine/machinetest] checks a machine in an ordinary test.
 package statemachine

@@ -184,13 +184,22 @@ func (a *applier) serveOthers() error {
 }
 
 // beginStep tells the monitor that the applier calls the application. It ends the previous step.
-func (a *applier) beginStep(name string, index uint64, limit time.Duration) {
-	a.mu.Lock()
-	defer a.mu.Unlock()
-	a.step = step{name: name, index: index, limit: limit}
+func (a *applier) beginStep(name string, limit time.Duration) {
+	a.setStep(step{name: name, limit: limit})
 }
 
-func (a *applier) endStep() { a.beginStep("", 0, 0) }
+// beginCommandStep is beginStep for a call whose failure counts as that of a command.
+func (a *applier) beginCommandStep(name string, command *format.Command) {
+	a.setStep(step{name: name, index: command.Index, key: command.Key, limit: a.machine.ApplyTimeout})
+}
+
+func (a *applier) setStep(s step) {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	a.step = s
+}
+
+func (a *applier) endStep() { a.beginStep("", 0) }
 
 // call is callWithin for application code whose time may depend on the size of the state.
 func (a *applier) call(name string, f func() error) error {
@@ -200,7 +209,7 @@ func (a *applier) call(name string, f func() error) error {
 // callWithin runs application code, which counts as hanging after a limit. It also fails if the replica has ended in
 // the meantime, because another process may own the directory by then.
 func (a *applier) callWithin(limit time.Duration, name string, f func() error) error {
-	a.beginStep(name, 0, limit)
+	a.beginStep(name, limit)
 	if err := f(); err != nil {
 		return fmt.Errorf("%s: %w", name, err)
 	}
@@ -248,8 +257,9 @@ func (a *applier) recordFault(err error) {
 	}
 	a.faults++
 	a.faultAt = time.Now()
+	var attrs []any
 	a.update(func() {
-		a.failedCommand = a.step.index
+		a.failedCommand, attrs = a.step.index, a.stepAttrsLocked()
 		a.fault = &fault{index: a.step.index, text: err.Error(), cause: err}
 		if a.step.name != "" && guard.FaultOf(err) != nil {
 			a.fault.text = a.step.name + ": " + a.fault.text
@@ -263,8 +273,7 @@ func (a *applier) recordFault(err error) {
 		a.phase = PhaseStopped
 	})
 	a.failWaiters()
-	a.manager.logger.Error("a state machine has stopped",
-		a.logAttrs("command", a.failedCommand, "error", guard.WithStack(err))...)
+	a.manager.logger.Error("a state machine has stopped", append(attrs, "error", guard.WithStack(err))...)
 }
 
 // pauseAfterFault waits until it is worth trying again. rewrites is localLog.rewrites at the start of the session.
@@ -456,19 +465,19 @@ func (a *applier) applyBatch(commands []format.Command) (int, error) {
 	err := a.alongsideReads(func() error {
 		started = time.Now() // Only the primary waits for reads, which must not make it look slower.
 		applyErr := errors.New("the function that Batch was given has not been called: call it")
-		a.beginStep("Batch", 0, a.machine.ApplyTimeout)
+		a.beginStep("Batch", a.machine.ApplyTimeout)
 		err := a.open.Batch(func() error {
 			applyErr = errors.New("Apply has panicked, and Batch has recovered") //nolint:staticcheck // It is a name.
 			applyErr = a.applyEach(commands)
 			if applyErr == nil {
-				last := commands[len(a.batchResults)-1].Index
-				a.suspectsEnd = max(suspectsEnd, last) // It stays unless the commit succeeds.
-				a.beginStep("Batch", last, a.machine.ApplyTimeout)
+				last := &commands[len(a.batchResults)-1]
+				a.suspectsEnd = max(suspectsEnd, last.Index) // It stays unless the commit succeeds.
+				a.beginCommandStep("Batch", last)
 			}
 			return applyErr
 		})
 		if err != nil && applyErr == nil && len(a.batchResults) > 1 {
-			a.beginStep("Batch", 0, a.machine.ApplyTimeout)
+			a.beginStep("Batch", a.machine.ApplyTimeout)
 		}
 		return cmp.Or(err, applyErr, a.skips.checkBan(commands[max(len(a.batchResults), 1)-1].Index))
 	})
@@ -493,7 +502,7 @@ func (a *applier) applyEach(commands []format.Command) error {
 			break
 		}
 		command.Version = inForce
-		a.beginStep("Apply", command.Index, a.machine.ApplyTimeout)
+		a.beginCommandStep("Apply", &command)
 		if err := a.skips.checkBan(command.Index); err != nil {
 			return err
 		}

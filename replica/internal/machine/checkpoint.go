@@ -239,7 +239,7 @@ func (c *checkpointer) commitSnapshot(saved savedSnapshot) error {
 func (a *applier) snapshot(done func(savedSnapshot)) error {
 	var save func(string) error
 	err := a.alongsideReads(func() error {
-		a.beginStep("Snapshot", 0, a.machine.ApplyTimeout)
+		a.beginStep("Snapshot", a.machine.ApplyTimeout)
 		if err := guard.Isolate(func() error { save = a.open.Snapshot(); return nil }); err != nil {
 			save = func(string) error { return err }
 		}

@@ -215,7 +215,10 @@ func (r *replica) observe(elapsed time.Duration, costs map[string]time.Duration)
 	}
 	r.step.isObserved = true
 	startsToHang := r.step.hangs() && !hung
-	f := r.faultLocked()
+	var attrs []any
+	if startsToHang {
+		attrs = append(r.stepAttrsLocked(), "error", r.faultLocked().text)
+	}
 	if r.awaitsLog.Load() {
 		wakeup.Signal(r.wake)
 	}
@@ -227,7 +230,7 @@ func (r *replica) observe(elapsed time.Duration, costs map[string]time.Duration)
 
 	if startsToHang {
 		r.failWaiters()
-		r.manager.logger.Error("a state machine hangs", r.logAttrs("command", f.index, "error", f.text)...)
+		r.manager.logger.Error("a state machine hangs", attrs...)
 	}
 }
 

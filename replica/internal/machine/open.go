@@ -170,7 +170,7 @@ func (a *applier) closeInstance() error {
 		return err
 	}
 	a.access.Release(exclusive)
-	a.beginStep("Close, or a save function before it,", 0, a.machine.slowStepTimeout())
+	a.beginStep("Close, or a save function before it,", a.machine.slowStepTimeout())
 	a.snapshots.Wait()
 	return guard.Isolate(a.open.Close)
 }

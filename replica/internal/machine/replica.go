@@ -128,6 +128,8 @@ type step struct {
 	name string
 	// index is as in fault.
 	index uint64
+	// key is that of the command. It is only for the node's log, because the text of a fault also reaches clients.
+	key []byte
 	// age is how long the monitor has seen the step, and limit the age at which it hangs.
 	age, limit time.Duration
 	isObserved bool
@@ -189,6 +191,14 @@ func (r *replica) partitionIn(t *topology.Topology) *topology.Partition {
 // logAttrs returns the attributes of a log record about the replica.
 func (r *replica) logAttrs(others ...any) []any {
 	return append([]any{"machine", r.machine.record.Name, "partition", r.partition}, others...)
+}
+
+// stepAttrsLocked is logAttrs with the command of the current step, if it has one. The key leads to its caller.
+func (r *replica) stepAttrsLocked() []any {
+	if r.step.index == 0 {
+		return r.logAttrs()
+	}
+	return r.logAttrs("command", r.step.index, "key", string(r.step.key))
 }
 
 // awaitEnd waits until the applier has returned, or ctx is done. The replica's context must be done.
