@@ -209,8 +209,8 @@ func TestTimeline_ShowsWhatThePrimariesFollow(t *testing.T) {
 	f.commit(fsm.Configure{Settings: topology.Settings{BalanceBy: topology.BalanceByCount}}, fsm.SetFollowLoad{})
 	const follow = "primaries follow the load | even counts have left a node with more than its share | "
 	want := []string{
-		follow, "primaries follow counts again | the cluster is idle | ",
-		follow, "primaries follow counts again | balancing by load is off | ",
+		follow, "primaries no longer follow the load | the cluster is idle | ",
+		follow, "primaries no longer follow the load | balancing by load is off | ",
 	}
 	if got := timelineLines(t, f)[before:]; !slices.Equal(got, want) {
 		t.Errorf("got %q, want %q", got, want)

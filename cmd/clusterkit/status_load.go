@@ -18,7 +18,7 @@ func hasLoad(s clusterStatus) bool { return s.Load != nil && s.Load.RequestsPerS
 
 // printLoad prints the load of the cluster and its busiest partitions.
 func printLoad(out io.Writer, l *load.Summary) {
-	safePrintf(out, "load        %s requests/s (max %.2fx fair share); %s\n",
+	safePrintf(out, "load        %s requests/s (max %.2fx fair share)%s\n",
 		formatRate(l.RequestsPerSecond), l.Imbalance, describeBalancing(l))
 	var busiest []string
 	for _, p := range l.BusiestPartitions[:min(len(l.BusiestPartitions), maxListedBusiest)] {
@@ -27,14 +27,15 @@ func printLoad(out io.Writer, l *load.Summary) {
 	safePrintf(out, "busiest     %s\n", strings.Join(busiest, ", "))
 }
 
+// describeBalancing returns the end of the load's line. It is "" while the load has needed no balancing.
 func describeBalancing(l *load.Summary) string {
 	switch {
 	case l.BalanceBy == topology.BalanceByCount:
-		return "balancing by load is off"
+		return "; balancing by load is off"
 	case l.BalancedBy == topology.BalanceByLoad:
-		return "primaries follow the load"
+		return "; primaries follow the load"
 	}
-	return "primaries follow counts for now"
+	return ""
 }
 
 // formatNodeLoad returns the load of a node and its ratio to the node's share, or "-" for a node without a share.

@@ -70,6 +70,11 @@ func TestStatus_ShowsEachPart(t *testing.T) {
 				"LOAD", "/s (1.94x)\n", " -\n",
 			},
 		},
+		{
+			"load that has needed no balancing",
+			`"load":{"requests_per_second":170,"imbalance":1.04,"balance_by":"load","balanced_by":"count"}`,
+			[]string{"requests/s (max 1.04x fair share)\n"},
+		},
 	} {
 		addr := startFakeNode(t, map[string]http.HandlerFunc{"/status": respondWithStatus(tc.fields)})
 		_, out, stderr := runCLI(t.Context(), "status", "--addr", addr)

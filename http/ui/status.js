@@ -78,8 +78,8 @@ function drawClusterVersion({cluster_version: current, highest_cluster_version: 
   $("cluster-version").textContent = highest > current ? `${current}, ready for ${highest}` : current;
 }
 
-// describeBalancing says what the primaries follow now.
+// describeBalancing returns a note on balancing by load, or "" while the load has needed none.
 export function describeBalancing({balance_by: setting, balanced_by: current}) {
   if (setting === "count") return "balancing by load is off";
-  return current === "load" ? "primaries follow the load" : "primaries follow counts for now";
+  return current === "load" ? "primaries follow the load" : "";
 }

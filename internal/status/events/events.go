@@ -73,9 +73,9 @@ func (d *diff) comparePlanner() {
 	case d.after.PrimariesFollowLoad:
 		d.add(kind, "primaries", "follow the load", "even counts have left a node with more than its share")
 	case d.after.Settings.BalanceBy == topology.BalanceByCount:
-		d.add(kind, "primaries", "follow counts again", "balancing by load is off")
+		d.add(kind, "primaries", "no longer follow the load", "balancing by load is off")
 	default:
-		d.add(kind, "primaries", "follow counts again", "the cluster is idle")
+		d.add(kind, "primaries", "no longer follow the load", "the cluster is idle")
 	}
 }
 
