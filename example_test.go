@@ -111,7 +111,7 @@ func ExampleBearerTokens() {
 	// Output:
 	// <nil>
 	// <nil>
-	// invalid token: use the one that `clusterkit keys show` prints, Security.AuthToken or a token in Security.Roles
+	// invalid token: use your role's token; operators use Security.AuthToken or the token of `clusterkit keys show`
 }
 
 func ExampleStreams() {

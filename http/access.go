@@ -68,9 +68,9 @@ func BearerTokens(tokens ...string) func(*http.Request) error {
 }
 
 var (
-	errNoToken    = errors.New("this request needs the cluster's token: send Authorization: Bearer TOKEN")
-	errWrongToken = errors.New("invalid token: use the one that `clusterkit keys show` prints, Security.AuthToken " +
-		"or a token in Security.Roles")
+	errNoToken    = errors.New("this request needs a token: send Authorization: Bearer TOKEN")
+	errWrongToken = errors.New("invalid token: use your role's token; " +
+		"operators use Security.AuthToken or the token of `clusterkit keys show`")
 )
 
 // bearerToken returns the token in the Authorization header, and whether there is one.

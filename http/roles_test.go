@@ -92,7 +92,8 @@ func TestAuthenticate_ChoosesTheRole(t *testing.T) {
 		status             int
 		want               string // the role, or a part of the error
 	}{
-		{rolePolicy(), "", "", 401, "token"},
+		{rolePolicy(), "", "", 401, "needs a token: send"},
+		{rolePolicy(), "", "wrong", 401, "invalid token: use your role's token"},
 		{rolePolicy(), "", "tenant", 200, "tenant"},
 		{rolePolicy(), "", testToken, 200, access.OperatorRole},
 		{rolePolicy(), "tenant", testToken, 200, "tenant"},

@@ -393,7 +393,7 @@ func TestDebug_NeedsAnOperatorOverTLS(t *testing.T) {
 	})
 	ca, cert, key := certificates.Paths("ops")
 	args := []string{"--addr", addrs[0], "--ca", ca, "--cert", cert, "--key", key}
-	wantNoArchive(t.Context(), t, "needs the cluster's token", args...)
+	wantNoArchive(t.Context(), t, "needs a token", args...)
 	wantNoArchive(t.Context(), t, "may not operate", append(args, "--token", readerToken)...)
 	files, summary, _ := runDebug(t, append(args, "--token", onCallToken)...)
 	wantComplete(t, summary, 2)
