@@ -105,7 +105,13 @@ func showRemoval(ctx context.Context, c *apiClient, out io.Writer, nodeID string
 		canServe[n.ID] = n.Status == topology.NodeActive.String() &&
 			!slices.Contains(n.Marks, string(topology.ImpairmentStoreDown))
 	}
+	staysInSync := func(r httpjson.Replica) bool {
+		return r.Node != nodeID && r.State == topology.ReplicaInSync.String()
+	}
 	for _, p := range affected {
+		if len(p.Replicas) > 1 && !slices.ContainsFunc(p.Replicas, staysInSync) {
+			safePrintf(out, "%s loses any write that only %s has, because no in-sync replica remains.\n", p.ID, nodeID)
+		}
 		safePrintf(out, "%s %s.\n", p.ID, describeRemoval(p, nodeID, canServe))
 	}
 	return nil
@@ -140,7 +146,7 @@ func describeRemoval(p httpjson.Partition, removed string, canServe map[string]b
 	case len(complete) == 0:
 		return "then has only an incomplete copy, on " + all + `. If it stays offline, see "clusterkit promote"`
 	}
-	return "then continues with the data on " + sources + ", and loses any write that only " + removed + " has"
+	return "then continues with the data on " + sources
 }
 
 // describeAwaited names the nodes that a partition waits for. outcome says what becomes of the partition without them.

@@ -71,7 +71,7 @@ func TestRemove_SaysWhatBecomesOfEachPartition(t *testing.T) {
 		{"offline", `,{"node":"no-store"}`, "then still waits for no-store, which is down."},
 		{
 			"offline", `,{"node":"up-1"},{"node":"up-2"}`,
-			"then continues with the data on up-1 or up-2, and loses any write that only gone has.\n",
+			"then continues with the data on up-1 or up-2.\n",
 		},
 		{
 			"offline", `,{"node":"up-1"},{"node":"down-1"}`,
@@ -97,6 +97,22 @@ func TestRemove_SaysWhatBecomesOfEachPartition(t *testing.T) {
 		})
 		_, stdout, stderr := runCLI(t.Context(), "remove", "gone", "--force", "--dry-run", "--addr", addr)
 		wantContains(t, "the dry run", stdout+stderr, "\npartition-0 "+tc.want)
+	}
+}
+
+func TestRemove_WarnsOfTheLastInSyncReplica(t *testing.T) {
+	t.Parallel()
+	const partitions = `{"count":3,"partitions":[
+{"id":"partition-0","state":"offline","replicas":[{"node":"a","state":"in_sync"},{"node":"b","state":"learner"}]},
+{"id":"partition-1","state":"offline","replicas":[{"node":"a","state":"in_sync"},{"node":"b","state":"in_sync"}]},
+{"id":"partition-2","state":"offline","replicas":[{"node":"a","state":"learner"},{"node":"b","state":"in_sync"}]}]}`
+	addr := startFakeNode(t, map[string]http.HandlerFunc{
+		"/partitions": respondWith(http.StatusOK, "application/json", partitions),
+	})
+	_, stdout, _ := runCLI(t.Context(), "remove", "a", "--force", "--dry-run", "--addr", addr)
+	const want = "partition-0 loses any write that only a has, because no in-sync replica remains.\n"
+	if !strings.Contains(stdout, want) || strings.Count(stdout, "loses") != 1 {
+		t.Errorf("got %q, want only the warning %q", stdout, want)
 	}
 }
 
