@@ -9,6 +9,7 @@ import (
 	"bufio"
 	"bytes"
 	"cmp"
+	"compress/gzip"
 	"crypto/sha256"
 	"encoding/hex"
 	"encoding/json"
@@ -103,8 +104,11 @@ const maxBackupLineBytes = 4*topology.MaxDataBytes + 16<<20
 
 // readBackup makes one pass over a file, and returns its header and its checksum in hexadecimal. It calls onChunk for
 // each chunk, before it has verified the file, and stops at the first error. It holds one chunk in memory at a time.
-// An invalid file results in errBackupDamaged or errBackupUnsupported.
+// The file may be compressed with gzip. An invalid file results in errBackupDamaged or errBackupUnsupported.
 func readBackup(file io.Reader, onChunk func(backupChunk) error) (header backupHeader, checksum string, err error) {
+	if file, err = decompress(file); err != nil {
+		return header, "", notBackup(err)
+	}
 	lines := bufio.NewScanner(file)
 	lines.Buffer(nil, maxBackupLineBytes)
 	if !lines.Scan() {
@@ -115,6 +119,22 @@ func readBackup(file io.Reader, onChunk func(backupChunk) error) (header backupH
 	}
 	checksum, err = readBackupChunks(lines, len(header.Data), onChunk)
 	return header, checksum, err
+}
+
+// gzipMagic begins every gzip file, and no JSON text.
+const gzipMagic = "\x1f\x8b"
+
+// decompress returns the contents of a gzip file, and any other file as it is.
+func decompress(file io.Reader) (io.Reader, error) {
+	buffered := bufio.NewReader(file)
+	start, err := buffered.Peek(len(gzipMagic))
+	if err != nil {
+		return nil, err
+	}
+	if string(start) != gzipMagic {
+		return buffered, nil
+	}
+	return gzip.NewReader(buffered)
 }
 
 func parseBackupHeader(data []byte) (backupHeader, error) {
@@ -180,8 +200,11 @@ func checkBackupEnd(lines *bufio.Scanner, want, found backupTrailer) error {
 	if found.SHA256 != want.SHA256 {
 		return damagedBackup("its checksum does not match")
 	}
-	if lines.Scan() || lines.Err() != nil {
+	if lines.Scan() {
 		return damagedBackup("it continues after its trailer")
+	}
+	if err := lines.Err(); err != nil { // gzip has a checksum of its own at the very end.
+		return damagedBackup("its end is unreadable (%v)", err)
 	}
 	return nil
 }

@@ -1,8 +1,10 @@
 package main
 
 import (
+	"compress/gzip"
 	"encoding/json"
 	"errors"
+	"io"
 	"reflect"
 	"slices"
 	"strings"
@@ -82,6 +84,27 @@ func TestReadBackup_RefusesEveryDamage(t *testing.T) {
 		}
 		if _, _, err := decodeBackup(t, file); !errors.Is(err, want) {
 			t.Errorf("got %v, want %v for:\n%s", err, want, file)
+		}
+	}
+}
+
+func compress(t *testing.T, content string) string {
+	t.Helper()
+	var file strings.Builder
+	w := gzip.NewWriter(&file)
+	_, err := io.WriteString(w, content)
+	mustSucceed(t, errors.Join(err, w.Close()))
+	return file.String()
+}
+
+func TestReadBackup_ReadsGzipUnlessItIsDamaged(t *testing.T) {
+	file := compress(t, encodeBackup(t, sampleChunks))
+	if _, chunks, err := decodeBackup(t, file); err != nil || !reflect.DeepEqual(chunks, sampleChunks) {
+		t.Errorf("got %s, %v", chunks, err)
+	}
+	for i := range len(file) {
+		if _, _, err := decodeBackup(t, file[:i]); !errors.Is(err, errBackupDamaged) {
+			t.Errorf("got %v for %d of %d bytes, want errBackupDamaged", err, i, len(file))
 		}
 	}
 }

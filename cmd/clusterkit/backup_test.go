@@ -89,7 +89,8 @@ func TestRestore_VerifiesBeforeItWrites(t *testing.T) {
 		strings.Replace(backup, `"revision":2`, `"revision":3`, 1): nil,
 		strings.Replace(backup, `"format":2`, `"format":3`, 1):     nil,
 
-		backup: {"/backup/begin ", "/data flag"},
+		backup:              {"/backup/begin ", "/data flag"},
+		compress(t, backup): {"/backup/begin ", "/data flag"},
 	} {
 		if code, stderr := n.restore(t, content); (code == exitOK) != (writes != nil) {
 			t.Errorf("restore from a file: exit %d, %s", code, stderr)

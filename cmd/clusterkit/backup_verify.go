@@ -14,7 +14,7 @@ import (
 
 // verifyBackupCmd verifies and describes a backup file. It contacts no node.
 type verifyBackupCmd struct {
-	File string `arg:"" type:"existingfile" help:"File written by \"clusterkit backup\", or - for standard input."`
+	File string `arg:"" type:"existingfile" help:"File written by \"clusterkit backup\", or - for standard input. It may be compressed with gzip."`
 	outputFlags
 }
 

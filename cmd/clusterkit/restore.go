@@ -23,7 +23,7 @@ import (
 // restoreCmd loads a backup into a cluster.
 type restoreCmd struct {
 	batchClient
-	File string `arg:"" optional:"" type:"existingfile" help:"File written by \"clusterkit backup\", or - for standard input."`
+	File string `arg:"" optional:"" type:"existingfile" help:"File written by \"clusterkit backup\", or - for standard input. It may be compressed with gzip."`
 
 	Table     []string `sep:"none" placeholder:"NAME" help:"Restore only this table or state machine, and no settings or other data. May be repeated."`
 	As        string   `placeholder:"NAME" help:"Restore the table of --table under this name."`
