@@ -46,6 +46,7 @@ const (
 type address struct {
 	base          *url.URL
 	schemeOmitted bool // the user wrote HOST:PORT, so --ca or a secret selects HTTPS
+	isDiscovered  bool // the command has found the address in the topology, so the user has not chosen it
 }
 
 // UnmarshalText implements encoding.TextUnmarshaler.
@@ -202,9 +203,14 @@ func (a apiClient) openGet(ctx context.Context, path string, query url.Values) (
 type unreachableError struct {
 	host  string
 	cause error
+	// isAddrAtFault is false if the command has chosen the host itself, or has canceled the request.
+	isAddrAtFault bool
 }
 
 func (e *unreachableError) Error() string {
+	if !e.isAddrAtFault {
+		return fmt.Sprintf("no response from %s (%v)", e.host, e.cause)
+	}
 	return fmt.Sprintf("%s cannot be reached: %v: set --addr or CLUSTERKIT_ADDR to the HTTP address of a running node",
 		e.host, e.cause)
 }
@@ -262,7 +268,8 @@ func (a apiClient) send(
 		if errors.As(err, &urlErr) {
 			err = urlErr.Err // avoid printing the address twice
 		}
-		return nil, &unreachableError{u.Host, err}
+		isCanceled := errors.Is(ctx.Err(), context.Canceled)
+		return nil, &unreachableError{host: u.Host, cause: err, isAddrAtFault: !a.Addr.isDiscovered && !isCanceled}
 	}
 	if resp.StatusCode == http.StatusOK || resp.StatusCode == http.StatusNoContent {
 		return resp, nil

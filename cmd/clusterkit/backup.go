@@ -172,7 +172,7 @@ func checkLastChunk(chunk backupChunk) error {
 // getValue returns the value of one metadata key. The error has the code not_found unless the node has that version
 // of it. Behind a load balancer, the node may lag behind the one that has listed the keys.
 func (c *batchClient) getValue(ctx context.Context, key string, version uint64) (value []byte, err error) {
-	err = c.retry(ctx, func() (err error) {
+	err = c.retry(ctx, func(ctx context.Context) (err error) {
 		value, err = c.getValueOnce(ctx, key, version)
 		return err
 	})

@@ -7,6 +7,7 @@ import (
 	"net/url"
 	"slices"
 	"strings"
+	"sync"
 	"time"
 
 	"github.com/skshohagmiah/clusterkit/http/api"
@@ -32,9 +33,9 @@ var temporaryErrorCodes = []string{"not_ready", "no_leader", "unknown", "too_man
 // another node. The client retries a request if its node fails, and keeps all requests within one cluster.
 type batchClient struct {
 	apiClient
-	// otherHosts are the addresses to try next. It is empty unless --addr is the advertised address of a node,
+	// otherAddrs are the addresses to try next. It is empty unless --addr is the advertised address of a node,
 	// because a load balancer or a tunnel suggests that those addresses mean something else here.
-	otherHosts []string
+	otherAddrs []address
 }
 
 // pinCluster makes nodes of other clusters reject all later requests. It returns the cluster's ID.
@@ -46,7 +47,10 @@ func (c *batchClient) pinCluster(ctx context.Context) (string, error) {
 	c.clusterID = document.Cluster.ID
 	if slices.ContainsFunc(document.Cluster.Nodes, c.Addr.isAdvertisedBy) {
 		for _, node := range slices.DeleteFunc(document.Cluster.Nodes, c.Addr.isAdvertisedBy) {
-			c.otherHosts = append(c.otherHosts, node.IP)
+			base := *c.Addr.base
+			base.Host = canonicalHost(node.IP)
+			other := address{base: &base, schemeOmitted: c.Addr.schemeOmitted, isDiscovered: true}
+			c.otherAddrs = append(c.otherAddrs, other)
 		}
 	}
 	return c.clusterID, nil
@@ -67,29 +71,45 @@ func canonicalHost(host string) string {
 
 // switchNode sends the later requests to the next node, if there is one.
 func (c *batchClient) switchNode() {
-	if len(c.otherHosts) == 0 {
-		return
-	}
-	hosts := append(slices.Clone(c.otherHosts), c.Addr.base.Host)
-	c.Addr.base.Host = canonicalHost(hosts[0])
-	c.otherHosts = hosts[1:]
+	addrs := append(slices.Clone(c.otherAddrs), c.Addr)
+	c.Addr, c.otherAddrs = addrs[0], addrs[1:]
 }
 
 // get is apiClient.get with retries.
 func (c *batchClient) get(ctx context.Context, path string, query url.Values, result any) error {
-	return c.retry(ctx, func() error { return c.apiClient.get(ctx, path, query, result) })
+	return c.retry(ctx, func(ctx context.Context) error { return c.apiClient.get(ctx, path, query, result) })
 }
 
 // post is apiClient.post with retries.
 func (c *batchClient) post(ctx context.Context, path string, request, result any) error {
-	return c.retry(ctx, func() error { return c.apiClient.post(ctx, path, request, result) })
+	return c.retry(ctx, func(ctx context.Context) error { return c.apiClient.post(ctx, path, request, result) })
 }
 
-// retry calls send until it succeeds, a node refuses the request, or the attempts are used up.
-func (c *batchClient) retry(ctx context.Context, send func() error) error {
+// retry calls send until it succeeds, a node refuses the request, the attempts are used up, or the cluster has an
+// outage that outlasts a failover.
+func (c *batchClient) retry(ctx context.Context, send func(context.Context) error) error {
+	ctx, cancel := context.WithCancel(ctx)
+	watcher := *c // The attempts change c.
+	var outage error
+	var watching sync.WaitGroup
+	watching.Go(func() {
+		outage = watcher.awaitOutage(ctx)
+		cancel()
+	})
+	err := c.tryEachNode(ctx, send)
+	cancel()
+	watching.Wait()
+	if err != nil && outage != nil {
+		return outage
+	}
+	return err
+}
+
+// tryEachNode makes the attempts of retry.
+func (c *batchClient) tryEachNode(ctx context.Context, send func(context.Context) error) error {
 	var lastResponse error
 	for attempt := 1; ; attempt++ {
-		err := send()
+		err := send(ctx)
 		apiErr, responded := errors.AsType[*apiError](err)
 		refused := responded && !slices.Contains(temporaryErrorCodes, apiErr.Code)
 		incompatible := errors.Is(err, version.ErrIncompatible)
@@ -101,7 +121,7 @@ func (c *batchClient) retry(ctx context.Context, send func() error) error {
 		} else if lastResponse != nil { // A survivor knows why the cluster fails, and a dead node does not.
 			err = fmt.Errorf("%w; then: %v", lastResponse, err)
 		}
-		if attempt == maxBatchAttempts+len(c.otherHosts) {
+		if attempt == maxBatchAttempts+len(c.otherAddrs) {
 			return err
 		}
 		c.switchNode()

@@ -354,7 +354,7 @@ func (r *restoration) writeMetadata(ctx context.Context, key string) error {
 	if !r.Overwrite {
 		query.Set("if_version", "0")
 	}
-	err := r.retry(ctx, func() error {
+	err := r.retry(ctx, func(ctx context.Context) error {
 		u := r.Addr.base.JoinPath("data")
 		u.RawQuery = query.Encode()
 		return r.postBytes(ctx, u, "application/octet-stream", r.backup.header.Data[key], &r.result)
