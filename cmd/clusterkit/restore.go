@@ -129,6 +129,9 @@ func (c *restoreCmd) restore(e *env, first io.Reader, file io.ReadSeeker) error 
 	}
 	if c.DryRun {
 		safePrintf(e.stdout, "Dry run: nothing was changed. The command would restore %s.\n", r.describe())
+		if c.Overwrite {
+			safePrintf(e.stdout, "This replaces the current contents, which lose every write since the backup.\n")
+		}
 	} else {
 		if err := r.write(e, file); hasErrorCode(err, "conflict") {
 			return err // It says what has got in the way. The same command would fail again.

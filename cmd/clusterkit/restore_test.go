@@ -118,7 +118,7 @@ func TestRestore_SelectsAndProtectsTables(t *testing.T) {
 	restore(exitFailed, `no table "missing"`, "--table missing")
 	restore(exitFailed, "exactly one", "--as copy")
 	restore(exitFailed, "another type", "--table files --as users")
-	restore(exitOK, "Dry run", "--overwrite --dry-run")
+	restore(exitOK, "This replaces the current contents", "--overwrite --dry-run")
 	restore(exitOK, "Dry run", "--table files --as copy --dry-run")
 	if s := raftState(n.kit); s.Table("copy") != nil || s.Offsets.Epoch != firstEpoch {
 		t.Error("a refusal or a dry run has changed the topology")
