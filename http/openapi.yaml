@@ -573,6 +573,23 @@ paths:
         "200": {description: "The number of deleted keys, and a cursor if more may remain", content: {application/json: {}}}
         "204": {description: The key is deleted}
         default: {$ref: "#/components/responses/TableError"}
+  /tables/{table}/copy:
+    post:
+      security: [{token: []}]
+      summary: Copy one page of the keys that this table lacks from another table
+      description: >
+        Each copy has the same bytes, and the TTL that the key has left. The request never overwrites a key, is not
+        atomic, and may be repeated after an error. Continue while the response has a cursor. The role needs the rights
+        to scan the prefix in the other table, and to write the keys in this one. Status 400 means that one of the two is
+        a state machine, or that their codecs or types do not fit.
+      parameters:
+        - {name: table, in: path, required: true, schema: {type: string}}
+        - {name: from, in: query, required: true, schema: {type: string}, description: The table to read}
+        - {name: prefix, in: query, schema: {type: string}}
+        - {name: cursor, in: query, schema: {type: string}}
+      responses:
+        "200": {description: "The numbers of copied and skipped keys, and a cursor if more remain", content: {application/json: {}}}
+        default: {$ref: "#/components/responses/TableError"}
   /consensus/leader:
     get:
       summary: The Raft leader

@@ -29,6 +29,7 @@ type tableCmd struct {
 	Put    tablePutCmd    `cmd:"" help:"Write the value of a key."`
 	Delete tableDeleteCmd `cmd:"" help:"Delete a key, or all keys with a prefix."`
 	Scan   tableScanCmd   `cmd:"" help:"Print keys and values in key order."`
+	Copy   tableCopyCmd   `cmd:"" help:"Copy the keys that a table lacks from another table."`
 	Watch  tableWatchCmd  `cmd:"" help:"Stream the changes of a key or of a prefix."`
 
 	Describe tableDescribeCmd `cmd:"" help:"Show the codec, type, options and size of a table, and the nodes that declare it."`

@@ -32,3 +32,12 @@ type AlterRequest struct {
 	ResetFormat  bool    `json:"reset_format,omitempty"`
 	Version      *int    `json:"version,omitempty"`
 }
+
+// CopyResult is the response of POST /tables/{table}/copy, which copies one page of keys.
+type CopyResult struct {
+	// Copied counts the keys that the table has got, and Skipped those that it already had.
+	Copied  int `json:"copied"`
+	Skipped int `json:"skipped"`
+	// Cursor selects the next page. It is empty after the last one.
+	Cursor string `json:"cursor,omitempty"`
+}

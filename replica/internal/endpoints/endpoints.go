@@ -27,6 +27,7 @@ type Tables interface {
 	DropTable(context.Context, fsm.DropTable) error
 	OperateMachine(context.Context, tableapi.MachineOperation) error
 	ServeKeys(w http.ResponseWriter, r *http.Request, table string) error
+	ServeCopy(w http.ResponseWriter, r *http.Request, from, to string) error
 	Verify(ctx context.Context, progress func(tableapi.VerifyReport)) (tableapi.VerifyReport, error)
 	Export(ctx context.Context, cursor string) (chunk json.RawMessage, next string, err error)
 	Import(ctx context.Context, chunk json.RawMessage) error
@@ -47,6 +48,10 @@ func Register(h *ckhttp.Handler, tables Tables) {
 		s.keysEndpoint(http.MethodGet),
 		s.keysEndpoint(http.MethodPut),
 		s.keysEndpoint(http.MethodDelete),
+		{ // The tables check the client's grants and the parameters, as for the keys.
+			Method: http.MethodPost, Path: "/tables/{table}/copy", Permission: ckhttp.PermData, Serve: s.serveCopy,
+			Query: ckhttp.AnyQuery, LimitsQuery: true,
+		},
 		ckhttp.Post("/tables/{table}/alter", ckhttp.PermOperate, ckhttp.OperationEndpoint(h, s.alterTable)).
 			OnlyIf(writesTable("alter")),
 		ckhttp.Post("/tables/{table}/drop", ckhttp.PermOperate, ckhttp.OperationEndpoint(h, s.dropTable)).

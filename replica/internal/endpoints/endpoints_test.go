@@ -83,6 +83,10 @@ func (f *fakeTables) ServeKeys(w http.ResponseWriter, r *http.Request, table str
 	return nil
 }
 
+func (f *fakeTables) ServeCopy(_ http.ResponseWriter, _ *http.Request, from, to string) error {
+	return f.record("copy %s %s", from, to)
+}
+
 func (f *fakeTables) TableReport(context.Context) (tableapi.TableReport, error) {
 	return f.report, f.reportErr
 }

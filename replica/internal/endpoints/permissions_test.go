@@ -50,7 +50,8 @@ func declareCarts(node *clusterkit.ClusterKit) *replica.Table[string] {
 
 // send serves a request such as "GET /tables/{table}". header alternates names and values.
 func send(h http.Handler, caller, request, body string, header ...string) *httptest.ResponseRecorder {
-	wildcards := strings.NewReplacer("{table}/keys", "carts/keys?key=a/1", "{table}", "carts", "{id}", "x")
+	wildcards := strings.NewReplacer("{table}/keys", "carts/keys?key=a/1", "{table}/copy", "carts/copy?from=carts",
+		"{table}", "carts", "{id}", "x")
 	method, target, _ := strings.Cut(wildcards.Replace(request), " ")
 	ctx, cancel := context.WithTimeout(context.Background(), 5*time.Second) // It ends the stream of /events.
 	defer cancel()
@@ -157,6 +158,38 @@ func TestOpenAPI_DescribesExactlyTheServedPaths(t *testing.T) {
 		served := listPaths(t, clustertest.NewCluster(t, 1, declareCarts, withRoles).Node(0).Handler())
 		if !slices.Equal(described, served) {
 			t.Errorf("described: %v\nserved: %v", described, served)
+		}
+	})
+}
+
+// The golden files show only who gets as far as the tables, because their copy has one table on both sides.
+func TestCopy_NeedsTheRightsToReadOneTableAndToWriteTheOther(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		declare := func(node *clusterkit.ClusterKit) *replica.Table[string] {
+			replica.New[string](node, "orders", replica.Options{})
+			return declareCarts(node)
+		}
+		c := clustertest.NewCluster(t, 2, declare, withRoles, func(_ int, o *clusterkit.Options) {
+			o.Security.Roles = append(o.Security.Roles, clusterkit.ClientRole{
+				Name: "mover", Tokens: []string{tokenOf("mover")},
+				Grants: []clusterkit.Grant{{Table: "carts", Prefix: "a/"}, {Table: "orders", Write: true}},
+			})
+		})
+		if err := c.App(0).SetMany(t.Context(), map[string]string{"a/1": "tea", "b/1": "milk"}); err != nil {
+			t.Fatal(err)
+		}
+		for _, tc := range []struct{ caller, prefix, want string }{
+			{"orders", "", "denied"},
+			{"carts-ops", "", "denied"},
+			{"backup", "", "denied"},
+			{"mover", "", "denied"},
+			{"mover", "a/", `{"copied":1,"skipped":0}`},
+			{"writer", "", `{"copied":1,"skipped":1}`},
+		} {
+			w := send(c.Node(0).Handler(), tc.caller, "POST /tables/orders/copy?from=carts&prefix="+tc.prefix, "")
+			if !strings.Contains(w.Body.String(), tc.want) {
+				t.Errorf("%s, prefix %q: got %d %s, want %s", tc.caller, tc.prefix, w.Code, w.Body, tc.want)
+			}
 		}
 	})
 }

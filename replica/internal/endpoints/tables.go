@@ -84,5 +84,14 @@ func (s server) serveKeys(w http.ResponseWriter, r *http.Request) error {
 	return serve(w, r)
 }
 
+// serveCopy serves POST /tables/{table}/copy. Its parameters are in the query, because a prefix need not be UTF-8.
+func (s server) serveCopy(w http.ResponseWriter, r *http.Request) error {
+	from := r.URL.Query().Get("from")
+	if from == "" {
+		return ckhttp.MissingParameter("the parameter from is required: give the name of the table to read")
+	}
+	return s.tables.ServeCopy(w, r, from, r.PathValue("table"))
+}
+
 // maxValueBodyBytes limits the JSON form of a value. It equals the limit of package replica.
 const maxValueBodyBytes = 8 << 20

@@ -162,5 +162,27 @@ func (s *Service) ServeKeys(w http.ResponseWriter, r *http.Request, name string)
 	return nil
 }
 
+// ServeCopy serves POST /tables/{table}/copy of the node's HTTP API, which has authenticated the request.
+func (s *Service) ServeCopy(w http.ResponseWriter, r *http.Request, from, to string) error {
+	if !s.running.Load() || !s.isAccepted() { // Its catalog may be outdated.
+		tablehttp.WriteAPIError(w, errNotStarted)
+		return nil
+	}
+	t := s.node.Topology()
+	for _, name := range []string{from, to} {
+		if err := policy.Authorize(r.Context(), protocol.OpDescribe, protocol.Key{Table: name}); err != nil {
+			tablehttp.WriteAPIError(w, err)
+			return nil
+		}
+		if t.Table(name) == nil {
+			return stats.MissingTable(t, name)
+		}
+	}
+	if err := tablehttp.ServeCopy(w, r, s.undeclaredDB, t.Table(from), t.Table(to)); err != nil {
+		tablehttp.WriteAPIError(w, err)
+	}
+	return nil
+}
+
 // Backlogs returns the backlog of each table with a Reconcile function. Open must have succeeded.
 func (s *Service) Backlogs() map[string]reconcile.Backlog { return s.reconcilers.Backlogs() }

@@ -16,7 +16,7 @@ import (
 // Unless the values are strings or byte slices, it refers a PUT to declaringNodes.
 // db must be a result of rawtable.NewRemoteDB.
 func NewRecordedTable(db *rawtable.DB, record *topology.Table, declaringNodes []string) *Table {
-	raw := db.RemoteTable(record.Name, 0, func(schema []byte) error { return checkRecord(record.Format, schema) })
+	raw := openRecorded(db, record)
 	if typed, ok := codec.PlainForRecord[string](record.Format); ok {
 		return NewTable(raw, rawtable.Values[string]{Table: record.Name, Codec: typed})
 	}
@@ -35,6 +35,11 @@ func NewRecordedTable(db *rawtable.DB, record *topology.Table, declaringNodes []
 		return &Table{raw: raw, valueType: valueType[any](), decode: decode}
 	}
 	return &Table{raw: raw, valueType: valueType[[]byte](), decode: decode}
+}
+
+// openRecorded returns a table whose calls fail if its format no longer fits the record.
+func openRecorded(db *rawtable.DB, record *topology.Table) *rawtable.Table {
+	return db.RemoteTable(record.Name, 0, func(schema []byte) error { return checkRecord(record.Format, schema) })
 }
 
 // checkRecord compares this node's record of a table with that of a primary, which may be newer.
