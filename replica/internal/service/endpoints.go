@@ -23,7 +23,8 @@ import (
 	"github.com/skshohagmiah/clusterkit/replica/tableapi"
 )
 
-var errNotStarted = fmt.Errorf("%w: the node has not started", tableerr.ErrUnavailable)
+var errNotStarted = fmt.Errorf("%w: the node is starting, or waits for a quorum: "+
+	`"clusterkit status" says which`, tableerr.ErrUnavailable)
 
 // Export returns about 1 MiB of a backup of the whole cluster, and the cursor of the following chunk, or "" after the
 // last one. The first call has an empty cursor.
