@@ -102,13 +102,13 @@ func checkSoleIncarnation(t *topology.Topology, n topology.Node) error {
 	case old == nil || old.Incarnation == n.Incarnation:
 		return nil
 	case old.State == topology.NodeActive:
-		return InUseError{old, fmt.Sprintf("node %s runs at %s, with the identity of this one at %s: "+
-			"one of them uses a copy of the other's DataDir, or is a stale process: "+
-			"stop it, or wipe this DataDir and choose another NodeID to join as a new node",
+		return InUseError{old, fmt.Sprintf("node %s is still registered at %s, with the identity of this one at %s: "+
+			"after a restart, wait until the lease of the previous process ends; if both run, one is stale or uses "+
+			"a copy of the other's DataDir: stop that one, or give it its own NodeID and another, empty DataDir",
 			old.ID, old.RaftAddr, n.RaftAddr)}
 	case old.Incarnation > n.Incarnation:
 		return fmt.Errorf("the DataDir of node %s is older than the one it last used at %s: "+
-			"start it with the newer DataDir, or wipe the whole DataDir to join as a new node",
+			"start it with the newer DataDir, or with another, empty one to join as a new node",
 			n.ID, old.RaftAddr)
 	}
 	return nil

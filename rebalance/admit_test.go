@@ -46,11 +46,11 @@ func TestAdmit(t *testing.T) {
 		},
 		{
 			"newer incarnation of an active node", restarted(0, 3), nil,
-			"runs at node-00:2, with the identity of this one at a:2",
+			"is still registered at node-00:2, with the identity of this one at a:2",
 		},
 		{
 			"older incarnation of an active node", restarted(0, 1), nil,
-			"runs at node-00:2, with the identity of this one at a:2",
+			"is still registered at node-00:2, with the identity of this one at a:2",
 		},
 		{"stale DataDir", restarted(1, 1), nil, "DataDir of node node-01 is older"},
 		{"no id", with(func(n *topology.Node) { n.ID = "" }), seen, "node ID"},
@@ -62,6 +62,10 @@ func TestAdmit(t *testing.T) {
 		err := Admit(sim.topo, member, tc.node)
 		if (err == nil) != (tc.want == "") || (err != nil && !strings.Contains(err.Error(), tc.want)) {
 			t.Errorf("%s: got %v, want %q", tc.name, err, tc.want)
+		}
+		// Each refusal can end by itself: a lease expires, or further starts raise the incarnation.
+		if err != nil && (strings.Contains(err.Error(), "wipe") || strings.Contains(err.Error(), "delete")) {
+			t.Errorf("%s: got %v, want no advice to delete data", tc.name, err)
 		}
 	}
 }

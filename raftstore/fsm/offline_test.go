@@ -27,8 +27,8 @@ func TestOfflinePartitions_ReportAwaitedNodes(t *testing.T) {
 	const advice = "start it with its data, or scale up again; " +
 		"if the program keeps no data, set Options.Storage to StorageNone"
 	for i, want := range []string{
-		"partition-1 waits for a: " + advice + "; to accept data loss, promote b",
-		"partition-2 waits for c: " + advice + "; to accept data loss, remove it",
+		"partition-1 waits for a: " + advice + "; only if it cannot return, and to accept data loss, promote b",
+		"partition-2 waits for c: " + advice + "; only if it cannot return, and to accept data loss, remove it",
 	} {
 		if got := offline[i].String(); !strings.HasPrefix(got, want) {
 			t.Errorf("got %s, want prefix %s", got, want)

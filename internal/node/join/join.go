@@ -168,7 +168,7 @@ func (j *Joiner) rejoin(ctx context.Context, clusterID string) (Target, error) {
 	case err != nil: // The node can find the members through its Raft log instead.
 	case info.ClusterID != clusterID:
 		target.ClusterMismatch = fmt.Errorf("%w: DataDir %s belongs to cluster %s, JoinAddr %s to cluster %s: "+
-			"correct one of them, or wipe the whole DataDir to join as a new node",
+			"correct JoinAddr or its DNS record, or join that cluster as a new node with another, empty DataDir",
 			ErrRefused, j.config.DataDir, clusterID, j.config.JoinAddr, info.ClusterID)
 	default:
 		target.Seeds = info.GossipAddrs

@@ -158,7 +158,7 @@ func (j *Joiner) checkCallers(bestCalls map[peer.ClusterTag]peer.OtherClusterCal
 	}
 	for _, call := range bestCalls {
 		j.logger.Warn("bootstrapping at the address of another cluster's missing node: "+
-			`run "clusterkit remove NODE --force" in that cluster to stop its calls`,
+			`if that node will not return, "clusterkit remove NODE --force" in that cluster stops its calls`,
 			"raft_addr", j.config.RaftAddr, "from", call.From)
 	}
 	return nil

@@ -196,3 +196,15 @@ func TestDescribe_KeepsTheErrorOutOfTheTexts(t *testing.T) {
 		}
 	}
 }
+
+func TestOffline_AdvisesNoLossWhileNodesReportTheirPositions(t *testing.T) {
+	t.Parallel()
+	running := []string{"a", "b"}
+	p := describeOffline(newHealthyCluster().Topology, topology.OfflineGroup{
+		Partitions: []string{"partition-0"}, AwaitedNodes: running, Candidates: running,
+	})
+	if !strings.Contains(p.Message, "a and b to find the newest data") || !strings.HasPrefix(p.Advice, "wait") ||
+		strings.Contains(p.Advice, "loss") {
+		t.Errorf("got %v, want only the advice to wait for a and b", p)
+	}
+}

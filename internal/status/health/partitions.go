@@ -50,6 +50,8 @@ func describeOffline(t *topology.Topology, g topology.OfflineGroup) public.Probl
 		p.Message += " for an operator, because every in-sync replica is lost"
 	case !slices.ContainsFunc(g.AwaitedNodes, isDown):
 		p.Message += " for " + strings.Join(g.AwaitedNodes, " and ") + " to find the newest data"
+		p.Advice = "wait, because it usually ends by itself; if it lasts, read the logs of those nodes"
+		return p
 	default:
 		awaited := slices.Clone(g.AwaitedNodes)
 		for i, id := range awaited {
@@ -65,6 +67,7 @@ func describeOffline(t *topology.Topology, g topology.OfflineGroup) public.Probl
 		if g.NoStoreDeclared {
 			p.Advice += "if the program keeps no data, set Options.Storage to StorageNone; "
 		}
+		p.Advice += "only if it cannot return, and "
 	}
 	if len(g.Candidates) == 0 && len(g.AwaitedNodes) > 0 {
 		// Only a node with a replica can be promoted, as long as there is a replica.

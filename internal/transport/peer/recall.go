@@ -45,7 +45,7 @@ func (c OtherClusterCall) IsRecall() bool { return c.Recalled != MemberTag{} }
 type otherClusterError struct{ call OtherClusterCall }
 
 func (otherClusterError) Error() string {
-	return "the caller belongs to another cluster: if one of its nodes had this address, " +
+	return "the caller belongs to another cluster: if one of its nodes had this address and will not return, " +
 		`run "clusterkit remove NODE --force" in that cluster`
 }
 

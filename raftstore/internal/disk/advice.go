@@ -3,6 +3,9 @@ package disk
 import (
 	"errors"
 	"fmt"
+	"slices"
+	"strings"
+	"syscall"
 
 	"github.com/skshohagmiah/clusterkit/internal/util/fsutil"
 	"github.com/skshohagmiah/clusterkit/internal/version"
@@ -29,11 +32,23 @@ func AdviceFor(failure any) string {
 	if isDiskFull(failure) {
 		return freeSpaceAdvice
 	}
+	// bbolt and Raft format the errors of system calls without wrapping them.
+	isCause := func(errno syscall.Errno) bool { return strings.Contains(fmt.Sprint(failure), errno.Error()) }
+	if slices.ContainsFunc(hostErrors, isCause) {
+		return "the host lacks resources or denies access: correct that, keep the DataDir, and start the node again"
+	}
 	return WipeAdvice
 }
 
-// WipeAdvice is appended to the errors that report corrupt storage on a node that can rejoin its cluster.
-const WipeAdvice = "stop this node, check its disk, and wipe the whole DataDir to rejoin as a new node"
+// hostErrors say nothing about the content of a file, and may end by themselves.
+var hostErrors = []syscall.Errno{
+	syscall.EMFILE, syscall.ENFILE, syscall.ENOMEM, syscall.EACCES, syscall.EPERM, syscall.EROFS,
+}
+
+// WipeAdvice is appended to the errors that report corrupt storage on a node that can rejoin its cluster. The
+// same fault may have struck all nodes, so it has a condition.
+const WipeAdvice = "stop this node and check its disk; if the error remains, and the other nodes serve all " +
+	"partitions, wipe the whole DataDir to rejoin as a new node"
 
 // KeepAdvice is appended to the errors that report corrupt storage during a recovery. The DataDir may be the
 // last copy of the cluster's state, so the operator must not wipe it.

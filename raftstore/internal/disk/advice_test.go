@@ -28,3 +28,17 @@ func TestStorageError_NewerLogNeverAdvisesWipe(t *testing.T) {
 		t.Errorf("got %q, want ErrIncompatibleVersion without the advice to wipe", err)
 	}
 }
+
+func TestStorageError_FaultOfTheHostNeverAdvisesWipe(t *testing.T) {
+	for _, errno := range []syscall.Errno{syscall.EMFILE, syscall.ENOMEM, syscall.EROFS, syscall.EACCES} {
+		cause := fmt.Errorf("mmap error: %s", errno.Error())
+		for _, err := range []error{new(Log).wrapFailure("write", cause), openError(LogFile, cause)} {
+			if text := err.Error(); strings.Contains(text, "wipe") || !strings.Contains(text, "keep the DataDir") {
+				t.Errorf("got %q, want the advice to keep the DataDir", text)
+			}
+		}
+	}
+	if err := openError(LogFile, errors.New("page 7 is referenced twice")); !strings.Contains(err.Error(), "wipe") {
+		t.Errorf("got %q for a damaged file, want the advice to wipe", err)
+	}
+}

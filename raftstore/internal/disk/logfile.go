@@ -53,11 +53,7 @@ func openError(path string, err error) error {
 		return fmt.Errorf("raftstore: open %s: another process uses this DataDir: stop it, or choose another DataDir",
 			path)
 	}
-	if isDiskFull(err) {
-		return fmt.Errorf("raftstore: open %s: %w: %s", path, err, freeSpaceAdvice)
-	}
-	return fmt.Errorf("raftstore: open %s: %w: the file must be writable and undamaged; if it is damaged, %s",
-		path, err, WipeAdvice)
+	return fmt.Errorf("raftstore: open %s: %w: %s", path, err, AdviceFor(err))
 }
 
 // verifyLogFile checks the log file without changing it. It checks the pages, then the keys, and then runs
@@ -116,11 +112,11 @@ func isKnownKey(bucket string, key []byte) bool {
 func bindLogToIdentity(db *raftboltdb.BoltStore, id *Identity, path string) error {
 	owner, err := db.Get(keyUUID)
 	if isStoreFailure(err) {
-		return fmt.Errorf("raftstore: read %s: %w: %s", path, err, WipeAdvice)
+		return fmt.Errorf("raftstore: read %s: %w: %s", path, err, AdviceFor(err))
 	}
 	last, err := db.LastIndex()
 	if err != nil {
-		return fmt.Errorf("raftstore: read %s: %w: %s", path, err, WipeAdvice)
+		return fmt.Errorf("raftstore: read %s: %w: %s", path, err, AdviceFor(err))
 	}
 	switch {
 	case string(owner) == id.UUID():

@@ -231,7 +231,8 @@ func (s *Snapshots) verifyAndPrune(logger *slog.Logger) error {
 	}
 	if err := VerifyCoverage(scan.Meta.Index, s.log); err != nil {
 		reasons := strings.Join(append([]string{err.Error()}, scan.Problems...), "; ")
-		return fmt.Errorf("raftstore: %s and %s are inconsistent: %s: %s", s.log.path, s.dir, reasons, WipeAdvice)
+		return fmt.Errorf("raftstore: %s and %s are inconsistent: %s: %s", s.log.path, s.dir, reasons,
+			AdviceFor(reasons))
 	}
 	for path, corruptionErr := range scan.removable {
 		if corruptionErr != nil {
