@@ -30,9 +30,7 @@ func planStragglerEnds(in *Input, out *Output) []fsm.Command {
 	var cmds []fsm.Command
 	for _, s := range in.Topology.Stragglers {
 		hasExited := members[s.Process.UUID].LastExited == s.Process.Number
-		// The only node is its own quorum. If its previous process still ran, it would never lose its lease.
-		isPointless := len(in.Topology.Nodes) == 1 && s.Process.UUID == in.Self
-		if hasExited || isPointless || in.hasHeldFor(stragglerFact(s), stragglerWait(s), out) {
+		if hasExited || in.isOnlyNode(s.Process.UUID) || in.hasHeldFor(stragglerFact(s), stragglerWait(s), out) {
 			cmds = append(cmds, fsm.EndStraggler{Node: s.Node, Registration: s.Registration})
 		}
 	}

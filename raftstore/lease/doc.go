@@ -61,7 +61,8 @@
 // every lease granted for the same registration in the leader's term or an earlier one. A deposed
 // leader knows nothing about later terms, but it cannot commit a failover either. A leader reassigns a
 // failed node's partitions only after that report, or on proof that the process has exited (see package
-// gossip). A partition therefore never has two primaries.
+// gossip). A partition therefore never has two primaries. In a cluster of one node, the lock on DataDir replaces the
+// report; see isOnlyNode in package rebalance.
 //
 // Let a lease be granted in term T for a round that started at time s. The holder stops using it no
 // later than D after s on its own clock, which is within the expiry bound. The leader of T waits that

@@ -102,7 +102,7 @@ func (m *Membership) Maintain(ctx context.Context) error {
 			}
 			// Offline partitions may be waiting for the log positions of a node that has just registered.
 			if !m.isRecordCurrent(m.Ownership.Topology()) {
-				wakeup.Sleep(ctx, time.Until(retryAt))
+				m.awaitRetry(ctx, t, retryAt)
 			}
 		case membership.RegistrationReportPositions:
 			m.Reporter.ReportPositions(ctx, t)
@@ -117,6 +117,17 @@ func (m *Membership) Maintain(ctx context.Context) error {
 		}
 	}
 	return nil
+}
+
+// awaitRetry waits until retryAt. The usual obstacle to a registration is the node's previous process, so it returns
+// early when the cluster has marked that as down. before is the topology from before the attempt.
+func (m *Membership) awaitRetry(ctx context.Context, before *topology.Topology, retryAt time.Time) {
+	isDown := func(t *topology.Topology) bool { return t.Node(m.Self.ID) != nil && !t.Active(m.Self.ID) }
+	ctx, cancel := context.WithDeadline(ctx, retryAt)
+	defer cancel()
+	_ = m.Ownership.WaitUntil(ctx, func() (bool, error) {
+		return !isDown(before) && isDown(m.Ownership.Topology()), nil
+	})
 }
 
 // isRecordCurrent reports whether t lists this process as active, with everything that it has declared.
