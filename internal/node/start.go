@@ -116,6 +116,7 @@ func (n *Node) openDataDir() error {
 	if err := n.identity.BeginRun(); err != nil {
 		return fmt.Errorf("clusterkit: %w", err)
 	}
+	n.startTask("data directory", n.identity.WatchFiles)
 	return n.ports.LoadOperatorToken()
 }
 

@@ -109,7 +109,8 @@ var layers = []layer{
 		"auth/...",
 		"transport/connlimit  transport/dial  transport/rawconn  transport/timelimit",
 		"transport/netutil  transport/keyed  util/fstree",
-		"util/fsutil  util/guard  util/logfilter  util/resources  util/sanitize  " +
+		"util/fsutil",
+		"util/guard  util/logfilter  util/resources  util/sanitize  " +
 			"util/switches  util/tasks  util/wakeup",
 	}},
 	{name: "decisions", pure: true, rows: []string{

@@ -3,6 +3,7 @@ package disk
 import (
 	"bytes"
 	"cmp"
+	"context"
 	"crypto/rand"
 	"encoding/binary"
 	"encoding/json"
@@ -308,7 +309,7 @@ func (i *Identity) ClusterName() string { return i.record.Load().ClusterName }
 func (i *Identity) SetCluster(id, name string) error {
 	if bound := i.record.Load().ClusterID; bound != "" && bound != id {
 		return fmt.Errorf("raftstore: DataDir %s belongs to cluster %s, not %s: point the node at its own cluster, "+
-			"or wipe the whole DataDir to join the other as a new node",
+			"or give it another, empty DataDir to join the other as a new node",
 			i.dir, bound, id)
 	}
 	return i.update(func(record *identityRecord) { record.ClusterID, record.ClusterName = id, name })
@@ -336,6 +337,12 @@ func (i *Identity) markLogCreated() error {
 
 // HasLog reports whether the node has created its log file.
 func (i *Identity) HasLog() bool { return i.record.Load().HasLog }
+
+// WatchFiles returns an error soon after the DataDir, its lock or its Raft state has been deleted. It returns nil when
+// ctx is done.
+func (i *Identity) WatchFiles(ctx context.Context) error {
+	return fsutil.WatchFiles(ctx, i.dir, []string{lockFile, LogFile}, IdentityFile, SnapshotDir)
+}
 
 // Close releases the lock on the DataDir. It may be called more than once.
 func (i *Identity) Close() error {

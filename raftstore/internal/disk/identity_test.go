@@ -164,7 +164,7 @@ func TestIdentity_BindsToOneCluster(t *testing.T) {
 	if id.ClusterID() != "c-1" {
 		t.Errorf("got cluster ID %s, want the bound ID c-1", id.ClusterID())
 	}
-	wantError(t, id.SetCluster("c-2", "other"), "c-1", "c-2", dir, "wipe")
+	wantError(t, id.SetCluster("c-2", "other"), "c-1", "c-2", dir, "another, empty DataDir")
 	if err := id.Close(); err != nil {
 		t.Fatal(err)
 	}

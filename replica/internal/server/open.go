@@ -175,6 +175,17 @@ func (s *Server) openLog(dir string, recovery *replication.Recovery) error {
 	return nil
 }
 
+// watchFiles stops the server if its log or its storage is deleted. The node watches only its own part of DataDir.
+func (s *Server) watchFiles() {
+	held := []string{filepath.Join("data", "LOCK")} // Pebble keeps this file open.
+	for _, name := range wal.SegmentNames() {
+		held = append(held, filepath.Join("wal", name))
+	}
+	if err := fsutil.WatchFiles(s.ctx, Dir(s.config.Options.DataDir), held); err != nil {
+		s.fail(err)
+	}
+}
+
 // checkDir refuses tables in an unsupported format, and a DataDir that has lost its tables. It writes nothing.
 func checkDir(config Config) error {
 	if config.Options.Volatile {

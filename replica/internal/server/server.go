@@ -402,6 +402,7 @@ func (s *Server) Run(ctx context.Context) error {
 	if s.log != nil {
 		s.tasks.Go(s.writeLog)
 		s.tasks.Go(s.deleteSetAsideStores)
+		s.tasks.Go(s.watchFiles)
 	}
 	s.tasks.Go(s.writeStorage)
 	s.tasks.Go(s.wakeEngine)

@@ -73,6 +73,9 @@ func Open(dir string, size int64, logger *slog.Logger, replay func(batch []byte)
 	return log, nil
 }
 
+// SegmentNames returns the names of the files in its directory that an open log writes to.
+func SegmentNames() [2]string { return segmentNames }
+
 // CheckExists returns ErrDamaged if dir holds no log, so that Open would create one.
 func CheckExists(dir string) error {
 	path := filepath.Join(dir, segmentNames[0])
