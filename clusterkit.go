@@ -132,7 +132,8 @@ func (c *ClusterKit) WaitReady(ctx context.Context) error {
 //
 // Stop returns within ten seconds, even without a quorum. By then the node's goroutines have exited,
 // except that those of memberlist may need a moment longer. The error reports an earlier failure of
-// the node (see Err), or that the node did not stop in time.
+// the node (see Err), or that the node did not stop in time. In a test with goleak, ignore the last probe of gossip
+// with goleak.IgnoreAnyFunction("github.com/hashicorp/memberlist.(*Memberlist).probeNode").
 //
 // The handover gets 4.5 s. If that cuts off such a copy, OnTransition hooks or the writes of tables,
 // the error is ErrShutdownIncomplete. The error is the same if a job has not returned two seconds later.

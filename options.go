@@ -73,7 +73,8 @@ type Options struct {
 	// With InitialMembers, it must be a majority of them. Default: the smallest majority.
 	BootstrapExpect int
 	// DataDir is the directory for the node's identity, Raft log and snapshots. Nodes must not
-	// share it. To reset a node, delete the whole directory. Default: "./clusterkit-data".
+	// share it. To reset a node, stop it and delete the whole directory. A running node stops with an error
+	// within a second if its directory is deleted. Default: "./clusterkit-data".
 	DataDir string
 
 	// Services maps the name of each service of the application to its address on this node.
@@ -160,13 +161,16 @@ type Options struct {
 
 	// Logger receives the node's log. The node logs nothing after Stop has returned. It logs a
 	// repeated message at most once a minute, with a count. Default: slog.Default().
+	//
+	// A handler that blocks, as on a full pipe, delays the node by 10 ms, and a stop by 1 s. The node keeps 1,024
+	// records for it, and counts further ones in clusterkit_log_records_dropped_total. Only Enabled must not block.
 	Logger *slog.Logger
 	// Registerer also receives the metrics of GET /metrics, from Start until the node has stopped. Start fails if
 	// it has the metrics of another node. To share a registry, give each node its own value of a label such as
 	// clusterkit_node with prometheus.WrapRegistererWith. Default: none.
 	Registerer prometheus.Registerer
-	// TracerProvider turns on OpenTelemetry tracing for the tables of package replica. The node ends spans on
-	// goroutines that must not block, so export them in batches. Default: no tracing, even if the program has set a
+	// TracerProvider turns on OpenTelemetry tracing for the tables of package replica. An exporter that blocks
+	// delays only the calls that are made on this node. Default: no tracing, even if the program has set a
 	// global provider.
 	TracerProvider trace.TracerProvider
 	// Network replaces the operating system's network, for tests and simulations.

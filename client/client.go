@@ -49,6 +49,7 @@ type Client struct {
 	sharedResources //nolint:unused // package resources uses it through a promoted method
 
 	opts      options
+	logQueue  *guard.Queue   // between opts.logger and the application's logger
 	dnsCache  *dial.Resolver // remembers resolved addresses, in case DNS fails
 	seeds     []string
 	routes    atomic.Pointer[Routes]
@@ -144,12 +145,8 @@ func WithAuthToken(token string) Option { return func(o *options) { o.token = to
 func WithInsecureToken() Option { return func(o *options) { o.insecureToken = true } }
 
 // WithLogger sets the logger, which must not be nil. Default: the client does not log.
-func WithLogger(l *slog.Logger) Option {
-	if l != nil {
-		l = guard.Logger(l)
-	}
-	return func(o *options) { o.logger = l }
-}
+// A handler that blocks delays the client by 10 ms, and Close by 1 s.
+func WithLogger(l *slog.Logger) Option { return func(o *options) { o.logger = l } }
 
 // WithTracerProvider turns on OpenTelemetry tracing for the tables that replica.Dial creates with this client.
 // Default: no tracing, even if the program has set a global provider.
@@ -218,6 +215,7 @@ func New(seeds []string, opts ...Option) (*Client, error) {
 		inFlight:  make(map[*attempt]struct{}),
 		forwarded: make(map[string]time.Duration),
 	}
+	c.opts.logger, c.logQueue = guard.Logger(o.logger)
 	c.http = c.newServiceClient()
 	c.plain = c.newAPIClient(c.dialTCP, false)
 	c.verified = c.newAPIClient(c.dialVerified, false)
@@ -350,6 +348,7 @@ func (c *Client) Close() error {
 	c.tasks.Wait()
 	c.closeIdleConnections()
 	c.dnsCache.Close()
+	c.logQueue.Flush()
 	return err
 }
 

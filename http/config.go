@@ -44,6 +44,8 @@ type Node interface {
 	Hooks() fsm.HookStats
 	// WorkloadStats returns the counters of the node's routes and jobs.
 	WorkloadStats() []WorkloadStats
+	// DroppedLogRecords returns how many records the node has dropped because its logger was stalled or too slow.
+	DroppedLogRecords() uint64
 	// GossipAddr returns this process's gossip address as host:port, or "" before gossip starts.
 	GossipAddr() string
 	// ClusterID returns the cluster that the node's DataDir belongs to, or "" if there is none. The ID is

@@ -120,6 +120,7 @@ func (f *fakeNode) Ballot() *membership.Ballot { return nil }
 func (f *fakeNode) ClusterID() string          { return "" }
 
 func (f *fakeNode) WorkloadStats() []WorkloadStats { return f.workloads }
+func (f *fakeNode) DroppedLogRecords() uint64      { return 0 }
 
 func (f *fakeNode) Consensus() fsm.RaftStatus {
 	f.mu.Lock()

@@ -141,6 +141,8 @@ func (s scrape) collectProcess() {
 			"files (open-file limit).",
 			float64(n), []string{"port", "reason"}, []string{labels.Port, labels.Reason})
 	}
+	s.counter("log_records_dropped_total", "Log records that were dropped because the logger was stalled or too slow.",
+		s.handler.node.DroppedLogRecords())
 	s.gauge("watch_subscribers", "Open /events streams.", float64(s.handler.feed.streams.open.Load()))
 	ready := make(map[string]float64)
 	for _, check := range s.handler.node.Ready() {

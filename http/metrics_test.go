@@ -38,6 +38,7 @@ func TestMetrics_AreWellFormed(t *testing.T) {
 		`clusterkit_raft_peers{suffrage="nonvoter"} 2`,
 		`clusterkit_ready{check="member"} 1`,
 		`clusterkit_watch_subscribers 0`,
+		`clusterkit_log_records_dropped_total 0`,
 		`clusterkit_imbalance_ratio{of="primaries"} 1`,
 		`clusterkit_http_requests_total{code="200",method="GET",route="/cluster"} 1`,
 		`clusterkit_http_requests_total{code="405",method="other",route="/cluster"} 1`,

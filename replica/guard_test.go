@@ -3,17 +3,22 @@ package replica
 import (
 	"context"
 	"errors"
+	"fmt"
 	"io/fs"
 	"runtime"
+	"sync/atomic"
 	"testing"
 	"time"
 
 	"go.opentelemetry.io/otel/attribute"
 	"go.opentelemetry.io/otel/codes"
+	sdktrace "go.opentelemetry.io/otel/sdk/trace"
+	"go.opentelemetry.io/otel/sdk/trace/tracetest"
 	"go.opentelemetry.io/otel/trace"
 	"go.opentelemetry.io/otel/trace/noop"
 
 	"github.com/skshohagmiah/clusterkit"
+	"github.com/skshohagmiah/clusterkit/client"
 	"github.com/skshohagmiah/clusterkit/replica/internal/replication"
 	"github.com/skshohagmiah/clusterkit/replica/internal/server"
 )
@@ -134,5 +139,51 @@ func TestReconcile_FencesOnlyItsOwnCluster(t *testing.T) {
 		if err := set(fenced, 1, "copy"); !errors.Is(err, ErrFenced) {
 			l.T.Errorf("a write to the same cluster returned %v, want ErrFenced", err)
 		}
+	})
+}
+
+// stalledExporter blocks like an exporter whose collector hangs, until done is closed.
+type stalledExporter struct {
+	sdktrace.SpanProcessor
+	done <-chan struct{}
+}
+
+func (e stalledExporter) OnEnd(sdktrace.ReadOnlySpan) { <-e.done }
+
+func TestApplicationStalls_DelayNoRequest(t *testing.T) {
+	var resumed chan struct{}
+	var notify func(replication.Notice)
+	var losses atomic.Int64
+	config := apiConfig{
+		adjust: func(o *clusterkit.Options) {
+			if resumed == nil {
+				resumed = make(chan struct{}) // It must belong to the test's bubble.
+			}
+			exporter := stalledExporter{tracetest.NewSpanRecorder(), resumed}
+			o.TracerProvider = sdktrace.NewTracerProvider(sdktrace.WithSpanProcessor(exporter))
+		},
+		declare: func(node *clusterkit.ClusterKit) {
+			onLoss := func(int) {
+				<-resumed
+				losses.Add(1)
+			}
+			jobs := New[int](node, "jobs", Options{PrimaryOnly: true, OnPossibleLoss: onLoss})
+			jobs.service.AdjustServer(func(config *server.Config) { notify = config.OnNotice })
+		},
+	}
+	runAPI(t, config, func(l *apiLab) {
+		notify(replication.Notice{Kind: replication.NoticeUncleanFailover})
+		notify(replication.Notice{Kind: replication.NoticeUncleanFailover})
+		traced := l.NewClient(client.WithTracerProvider(sdktrace.NewTracerProvider()))
+		jobs, err := Dial[int](traced, "jobs", Options{PrimaryOnly: true})
+		must(l.T, err)
+		for i := range 20 {
+			if err := jobs.Set(l.ctx, fmt.Sprint(i), i); err != nil {
+				l.T.Error(err)
+				break
+			}
+		}
+		close(resumed)
+		l.Await(time.Second, "OnPossibleLoss has had both calls", func() bool { return losses.Load() == 2 })
 	})
 }

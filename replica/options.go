@@ -66,7 +66,8 @@ type Options struct {
 	// a failover. Watches see only committed writes.
 	PrimaryOnly bool
 	// OnPossibleLoss is called on the new primary after a failover that may have lost writes of this
-	// PrimaryOnly table. The argument is the partition's index. The function must not block.
+	// PrimaryOnly table. The argument is the partition's index. The calls run one at a time, and the table
+	// serves without waiting for them.
 	OnPossibleLoss func(partition int)
 }
 

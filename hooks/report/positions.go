@@ -2,6 +2,7 @@ package report
 
 import (
 	"context"
+	"fmt"
 	"maps"
 	"slices"
 	"sync/atomic"
@@ -36,23 +37,38 @@ func (s *Positions) IsRequested(t *topology.Topology, nodeID string) bool {
 	})
 }
 
+// Read returns the result of Callback, which must be set. If ctx is done first, the call continues in the background.
+func (s *Positions) Read(ctx context.Context, partition int) (topology.Position, error) {
+	position, done := topology.Position{Known: true}, make(chan error, 1)
+	go func() {
+		done <- guard.Run(func() { position.Epoch, position.Sequence = (*s.Callback.Load())(partition) })
+	}()
+	select {
+	case err := <-done:
+		return position, err
+	case <-ctx.Done():
+		return topology.Position{}, fmt.Errorf("OnPosition has not returned in time: %w", ctx.Err())
+	}
+}
+
 // collect returns the positions that t requests from the node, by partition index. It requires IsSet. It omits the
 // partitions whose position it cannot read, and returns the last such fault.
 func (s *Positions) collect(
 	ctx context.Context, t *topology.Topology, nodeID string,
 ) (_ map[int]fsm.PositionReport, fault error) {
+	tablesCtx, cancel := context.WithTimeout(ctx, membership.RegistrationTimeout) // Callback may take longer.
+	defer cancel()
 	reports := make(map[int]fsm.PositionReport)
 	for i, p := range t.Partitions {
-		if !p.NeedsPosition(nodeID) {
+		if !p.NeedsPosition(nodeID) || ctx.Err() != nil {
 			continue
 		}
 		position := fsm.PositionReport{Epoch: p.Epoch}
 		var err error
 		if s.Tables != nil {
-			position.Last, position.Committed, err = s.Tables.Position(ctx, i, t.Version)
+			position.Last, position.Committed, err = s.Tables.Position(tablesCtx, i, t.Version)
 		} else {
-			position.Last.Known = true
-			err = guard.Run(func() { position.Last.Epoch, position.Last.Sequence = (*s.Callback.Load())(i) })
+			position.Last, err = s.Read(ctx, i)
 		}
 		if err != nil {
 			fault = err
@@ -65,9 +81,7 @@ func (s *Positions) collect(
 
 // ReportPositions proposes the log positions that t requests from this node.
 func (r *Reporter) ReportPositions(ctx context.Context, t *topology.Topology) {
-	collectCtx, cancel := context.WithTimeout(ctx, membership.RegistrationTimeout)
-	reports, err := r.Positions.collect(collectCtx, t, r.Self.ID)
-	cancel()
+	reports, err := r.Positions.collect(ctx, t, r.Self.ID)
 	if err != nil && ctx.Err() == nil {
 		r.Logger.Error("reading the position of a replica failed; retrying", "error", err)
 	}
@@ -76,7 +90,7 @@ func (r *Reporter) ReportPositions(ctx context.Context, t *topology.Topology) {
 		return
 	}
 	r.logUnmatchedWrites(t, reports)
-	ctx, cancel = context.WithTimeout(ctx, membership.RegistrationTimeout)
+	ctx, cancel := context.WithTimeout(ctx, membership.RegistrationTimeout)
 	defer cancel()
 	result, err := r.Proposer.Propose(ctx, fsm.ReportPositions{
 		Node: r.Self.ID, Incarnation: r.Self.Incarnation, Reports: reports,

@@ -55,6 +55,9 @@ func (a apiNode) WorkloadStats() []ckhttp.WorkloadStats { return a.Workloads.Sta
 // Ready implements ckhttp.Node.
 func (a apiNode) Ready() []ckhttp.Check { return a.Readiness.Ready() }
 
+// DroppedLogRecords implements ckhttp.Node.
+func (a apiNode) DroppedLogRecords() uint64 { return a.logQueue.Dropped() }
+
 // AcceptStream implements ckhttp.Node.
 func (a apiNode) AcceptStream(conn net.Conn) { a.Connections.AcceptStream(conn) }
 

@@ -61,10 +61,13 @@ type Node struct {
 	Workloads   *workloads.Set
 	Splitter    publish.Splitter
 
-	config    *config.Config
-	logger    *slog.Logger
-	logFilter *logfilter.Filter
-	ports     *listen.Ports
+	config *config.Config
+	ports  *listen.Ports
+
+	// A record passes from logger through logFilter to unfilteredLogger, and then through logQueue to Options.Logger.
+	logger, unfilteredLogger *slog.Logger
+	logFilter                *logfilter.Filter
+	logQueue                 *guard.Queue
 
 	mount    mount.Mount
 	httpAddr string // the advertised address, once the HTTP listener is open
@@ -104,7 +107,8 @@ func New(c *config.Config) *Node {
 		done:      make(chan struct{}),
 	}
 	n.storeUsesWrite = c.StoreUsesWrite
-	n.logger, n.logFilter = logfilter.New(guard.Logger(c.Logger))
+	n.unfilteredLogger, n.logQueue = guard.Logger(c.Logger)
+	n.logger, n.logFilter = logfilter.New(n.unfilteredLogger)
 	n.ports = listen.New(c, n.logger)
 	n.ctx, n.cancel = context.WithCancelCause(context.Background())
 	n.stop.init(n.ctx)
@@ -198,6 +202,7 @@ func (n *Node) cleanUp() {
 		n.logger.Info("node stopped", "node", n.config.NodeID)
 	}
 	n.logFilter.Close()
+	n.logQueue.Flush()
 	close(n.done)
 }
 

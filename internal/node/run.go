@@ -21,7 +21,6 @@ import (
 	"github.com/skshohagmiah/clusterkit/internal/status/lifecycle"
 	"github.com/skshohagmiah/clusterkit/internal/topology"
 	"github.com/skshohagmiah/clusterkit/internal/transport/keyed"
-	"github.com/skshohagmiah/clusterkit/internal/util/guard"
 )
 
 // notReadyLogInterval is how often Run logs why the node is not ready.
@@ -30,6 +29,7 @@ const notReadyLogInterval = 10 * time.Second
 // Run runs the node and server, which may be nil, until ctx is done or one of them ends. It then stops the node.
 // ClusterKit.Run documents the details.
 func (n *Node) Run(ctx context.Context, server *http.Server, grace inflight.Grace) error {
+	defer n.logQueue.Flush() // Run may log after the node has stopped.
 	if n.hasStopped() {
 		return cmp.Or(n.Err(), ErrStopped)
 	}
@@ -174,7 +174,7 @@ func (n *Node) logUntilReady(ctx context.Context) {
 			return
 		}
 		// n.logger would suppress the repetitions.
-		guard.Logger(n.config.Logger).Info("waiting for the node to become ready", "reason", err)
+		n.unfilteredLogger.Info("waiting for the node to become ready", "reason", err)
 	}
 }
 
@@ -185,7 +185,7 @@ func (n *Node) endRun() error {
 	defer cancel()
 	if err := n.Shutdown(ctx); errors.Is(err, ErrShutdownIncomplete) {
 		// The node has closed n.logger by now.
-		guard.Logger(n.config.Logger).Warn("the shutdown was not graceful", "error", err)
+		n.unfilteredLogger.Warn("the shutdown was not graceful", "error", err)
 	}
 	// After the deadline, the node still has to close its ports and files. Stop waits for that.
 	if err := n.Stop(); !errors.Is(err, ErrShutdownIncomplete) {

@@ -1,8 +1,8 @@
 package node
 
 import (
+	"context"
 	"encoding/json"
-	"fmt"
 	"maps"
 	"os"
 	"path/filepath"
@@ -11,7 +11,6 @@ import (
 
 	"github.com/skshohagmiah/clusterkit/internal/topology"
 	"github.com/skshohagmiah/clusterkit/internal/util/fsutil"
-	"github.com/skshohagmiah/clusterkit/internal/util/guard"
 )
 
 const (
@@ -74,23 +73,18 @@ func (n *Node) stoppedIncarnation() uint64 {
 
 // readPositions returns the results of OnPosition for the given partitions, or none if the program has no such hook.
 func (n *Node) readPositions(partitions []int) (map[int]topology.Position, error) {
-	positions, done := make(map[int]topology.Position), make(chan error, 1)
-	callback := n.positions.Callback.Load()
-	if callback == nil {
+	positions := make(map[int]topology.Position)
+	if n.positions.Callback.Load() == nil {
 		return positions, nil
 	}
-	goDetached(func() {
-		done <- guard.Run(func() {
-			for _, i := range partitions {
-				epoch, sequence := (*callback)(i)
-				positions[i] = topology.Position{Known: true, Epoch: epoch, Sequence: sequence}
-			}
-		})
-	})
-	select {
-	case err := <-done:
-		return positions, err
-	case <-time.After(positionsTimeout):
-		return nil, fmt.Errorf("OnPosition has not returned within %v", positionsTimeout)
+	ctx, cancel := context.WithTimeout(context.Background(), positionsTimeout)
+	defer cancel()
+	for _, i := range partitions {
+		position, err := n.positions.Read(ctx, i)
+		if err != nil {
+			return nil, err
+		}
+		positions[i] = position
 	}
+	return positions, nil
 }

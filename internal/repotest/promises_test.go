@@ -23,6 +23,11 @@ var guarantees = map[string][]string{
 	"A damaged file of a table is repaired": {
 		"TestRepair_ReplacesOnlyTheDamagedSpan", "TestKeyLostOnAllReplicas_GetsErrDamaged",
 	},
+	"A stalled log stalls no work of a node.": {
+		"TestLogger_StallDelaysOneCallerAndDropsTheExcess", "TestStalledLog_MetricCountsTheDroppedRecords",
+		"TestMatrix",
+	},
+	"A node whose data directory is deleted stops":                 {"TestDataDir_NodeStopsIfItIsDeleted"},
 	"A new replica is in sync only after your hook has succeeded.": {"TestHooks_SuccessfulCopyMarksLearnerInSync"},
 	"`Write` returns nil only if its node was the only primary": {
 		"TestWrite_NoSelfRedirectWithoutLease", "TestWrite_TokenRisesWithEachPrimary", "TestWrite_NeverDeniesItsEffect",

@@ -7,7 +7,7 @@ import (
 
 // events are the columns of the matrix.
 var events = slices.Concat(
-	failures, degradations, storeFailures, absences,
+	failures, degradations, storeFailures, absences, stalledLogs,
 	planned(slices.Concat(deployments, scalings, builds, rollouts, operations, shifts)), lateHooks,
 )
 

@@ -33,6 +33,11 @@ const (
 // mutations are the known defects. Their cells are part of the short run, so CI finds them too.
 var mutations = []mutation{
 	{
+		defect: "a node waits for a stalled log",
+		edits:  []edit{{"internal/util/guard/queue.go", "time.After(callTimeout)", "time.After(time.Hour)"}},
+		cell:   "tables/stalled-log-hang/3-nodes", symptom: "waiting until",
+	},
+	{
 		defect: "a method that fails has changed the value of the next one",
 		edits:  []edit{{"internal/codec/editor.go", "return copied, ok", "return original, ok"}},
 		cell:   "methods/kill-leader/3-nodes", symptom: "want each even one once",

@@ -44,6 +44,8 @@ type world struct {
 	load    *load
 	copies  copies
 	log     logBuffer
+	// logStall is nil unless the logs of all nodes are stalled.
+	logStall atomic.Pointer[logStall]
 
 	// minLease is the Failover.MinLease of all nodes.
 	minLease time.Duration
@@ -135,7 +137,7 @@ func (w *world) configure(i int, options *clusterkit.Options) {
 	if *logsFlag {
 		handler = slog.NewTextHandler(io.MultiWriter(&w.log, w.t.Output()), nil)
 	}
-	options.Logger = slog.New(handler).With("on", options.NodeID)
+	options.Logger = slog.New(stallingHandler{handler, &w.logStall}).With("on", options.NodeID)
 }
 
 // play runs an event under load, and then all checks.

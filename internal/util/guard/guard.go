@@ -7,15 +7,14 @@
 // The error that it returns and the value that it panics with have methods, and those are application code too.
 // The usual example is a nil pointer in an error that is not nil.
 //
-// Use [Isolate] on a goroutine of the library, and [Call] on a goroutine of the application. No function here
-// limits time, and none can stop a fatal error of the runtime. All may be called concurrently.
+// Use [Isolate] on a goroutine of the library, and [Call] on a goroutine of the application. Both wait as long as the
+// code runs. Code that only observes the node, such as a logger, must not be able to block it, so use a [Queue] for
+// that. Nothing here can stop a fatal error of the runtime. All functions may be called concurrently.
 package guard
 
 import (
-	"context"
 	"errors"
 	"fmt"
-	"log/slog"
 	"reflect"
 	"runtime/debug"
 	"sync"
@@ -181,32 +180,4 @@ func describe(value any) (text string) {
 		return fmt.Sprint(value)
 	}
 	return text
-}
-
-// Logger returns a logger that writes to the application's logger. A fault of its handler loses one record.
-func Logger(l *slog.Logger) *slog.Logger { return slog.New(handler{l.Handler()}) }
-
-type handler struct{ next slog.Handler }
-
-// Enabled uses Call, because a disabled record must be cheap.
-func (h handler) Enabled(ctx context.Context, level slog.Level) (enabled bool) {
-	_ = Call(func() error {
-		enabled = h.next.Enabled(ctx, level)
-		return nil
-	})
-	return enabled
-}
-
-func (h handler) Handle(ctx context.Context, record slog.Record) error {
-	return Isolate(func() error { return h.next.Handle(ctx, record) })
-}
-
-func (h handler) WithAttrs(attrs []slog.Attr) slog.Handler {
-	_ = Run(func() { h.next = h.next.WithAttrs(attrs) }) // After a fault the records lack the attributes.
-	return h
-}
-
-func (h handler) WithGroup(name string) slog.Handler {
-	_ = Run(func() { h.next = h.next.WithGroup(name) }) // After a fault the records lack the group.
-	return h
 }

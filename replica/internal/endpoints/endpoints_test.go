@@ -36,6 +36,7 @@ func (fakeNode) Ready() []ckhttp.Check                  { return nil }
 func (fakeNode) Certificates() map[string]time.Duration { return nil }
 func (fakeNode) Lease() ckhttp.Lease                    { return ckhttp.Lease{Valid: true} }
 func (fakeNode) Hooks() fsm.HookStats                   { return fsm.HookStats{} }
+func (fakeNode) DroppedLogRecords() uint64              { return 0 }
 func (fakeNode) WorkloadStats() []ckhttp.WorkloadStats  { return nil }
 func (fakeNode) Consensus() fsm.RaftStatus              { return fsm.RaftStatus{} }
 func (fakeNode) Conflicts() []string                    { return nil }

@@ -62,5 +62,5 @@ func (in *incoming) endSpan() {
 			Proposed:  time.Now().Add(in.ProposedAt - s.server.Now()),
 		}, failure)
 	}
-	tracing.EndRequest(in.span, in.Response.Status, failure)
+	s.router.Tracer().EndRequest(in.span, in.Response.Status, failure)
 }

@@ -23,6 +23,7 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
+	"math"
 	"net"
 	"path/filepath"
 	"slices"
@@ -62,6 +63,8 @@ type Service struct {
 	undeclaredDB *rawtable.DB
 	// methodCalls combines the calls of methods that run on this node.
 	methodCalls *combiner.Combiner
+	// possibleLosses calls the tables' OnPossibleLoss functions, which must not block the server.
+	possibleLosses guard.Queue
 	// snapshots holds the exports of local partitions. exportSlots is a semaphore for reading them.
 	snapshots   idleSnapshots
 	exportSlots chan struct{}
@@ -109,6 +112,7 @@ func newService(node tablehost.Host) *Service {
 	s := &Service{node: node, nodeID: node.ID(), declared: make(map[string]*declaredTable)}
 	s.reconcileFuncs = make(map[string]reconcile.Func)
 	s.reconcileQueueLimit = reconcile.MaxQueuedKeys
+	s.possibleLosses.Limit = math.MaxInt // A dropped call would hide a loss, and failovers are rare.
 	s.exportSlots = make(chan struct{}, maxExportPages)
 	config := router.NodeConfig(node)
 	config.Transport = localTransport{Transport: config.Transport, service: s}
@@ -294,6 +298,8 @@ func (s *Service) Run(ctx context.Context) error {
 	s.closeListeners()
 	s.tasks.Close() // It waits for the reconcilers and the state machines.
 	s.awaitMethods()
+	s.possibleLosses.Flush()
+	s.router.Tracer().Flush()
 	return errors.Join(err, reconcileErr)
 }
 
@@ -332,9 +338,11 @@ func (s *Service) handleNotice(notice replication.Notice) {
 			if table == nil || table.OnPossibleLoss == nil {
 				continue
 			}
-			if err := guard.Run(func() { table.OnPossibleLoss(notice.Partition) }); err != nil {
-				s.logger.Error("OnPossibleLoss failed", "table", name, "error", guard.WithStack(err))
-			}
+			s.possibleLosses.Call(func() {
+				if err := guard.Run(func() { table.OnPossibleLoss(notice.Partition) }); err != nil {
+					s.logger.Error("OnPossibleLoss failed", "table", name, "error", guard.WithStack(err))
+				}
+			})
 		}
 	}
 }

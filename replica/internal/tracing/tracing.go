@@ -47,15 +47,41 @@ type Tracer struct {
 	tracer atomic.Pointer[guardedTracer]
 }
 
+// maxQueuedSpans limits the spans of requests and commits that wait for an exporter. It is four times the default
+// queue of OpenTelemetry's WithBatcher, because one commit can end thousands of requests.
+const maxQueuedSpans = 8192
+
 // SetProvider turns tracing on, unless provider is nil.
 func (t *Tracer) SetProvider(provider trace.TracerProvider) {
 	if provider != nil {
-		t.tracer.Store(&guardedTracer{provider.Tracer(tracerName)})
+		t.tracer.Store(&guardedTracer{Tracer: provider.Tracer(tracerName), ends: guard.Queue{Limit: maxQueuedSpans}})
+	}
+}
+
+// Flush waits up to a second until the spans of requests and commits have ended. Call it when the node stops.
+func (t *Tracer) Flush() {
+	if tracer := t.tracer.Load(); tracer != nil {
+		tracer.ends.Flush()
 	}
 }
 
 // guardedTracer recovers from the panics of a trace.Tracer.
-type guardedTracer struct{ trace.Tracer }
+type guardedTracer struct {
+	trace.Tracer
+	// ends ends the spans of requests and commits. That may export them, and so block, on a goroutine that all
+	// requests share. The span of a call ends on the caller's goroutine instead.
+	ends guard.Queue
+}
+
+// endInQueue is endSpan with a limit on the wait. A span that is not sampled reaches no exporter, and skips the queue.
+func (t *guardedTracer) endInQueue(span trace.Span, errorType string) {
+	if !spanContextOf(span).IsSampled() {
+		endSpan(span, errorType)
+		return
+	}
+	now := trace.WithTimestamp(time.Now())
+	t.ends.Call(func() { endSpan(span, errorType, now) })
+}
 
 // guardTracing runs f, which calls the application's tracer or one of its spans. A panic there loses trace data,
 // but must not fail the request. Spans are too frequent for the goroutine of guard.Isolate.
@@ -114,14 +140,14 @@ func (c CallSpan) End(err *error) {
 }
 
 // endSpan ends a span, and marks it as failed unless errorType is "".
-func endSpan(span trace.Span, errorType string) {
+func endSpan(span trace.Span, errorType string, options ...trace.SpanEndOption) {
 	if errorType != "" {
 		guardTracing(func() {
 			span.SetAttributes(attributeErrorType.String(errorType))
 			span.SetStatus(codes.Error, errorType)
 		})
 	}
-	guardTracing(func() { span.End() })
+	guardTracing(func() { span.End(options...) })
 }
 
 // errorType classifies the error of a call, whose text may contain a key. It returns "" if the call has succeeded
@@ -236,9 +262,9 @@ func (t *Tracer) StartRequest(kind trace.SpanKind, request Request) trace.Span {
 }
 
 // EndRequest ends a span of StartRequest. failure is why the node could not serve the request, or "".
-func EndRequest(span trace.Span, status protocol.Status, failure string) {
+func (t *Tracer) EndRequest(span trace.Span, status protocol.Status, failure string) {
 	guardTracing(func() { span.SetAttributes(attributeStatus.String(statusName(status))) })
-	endSpan(span, failure)
+	t.tracer.Load().endInQueue(span, failure)
 }
 
 // statusName summarizes a status for a span.
@@ -274,7 +300,7 @@ func (t *Tracer) RecordCommit(request trace.Span, commit Commit, failure string)
 			attributeEpoch.Int64(int64(commit.Position.Epoch)),    //#nosec G115 -- far below the limit
 			attributeLogIndex.Int64(int64(commit.Position.Index)), //#nosec G115 -- far below the limit
 		))
-	endSpan(span, failure)
+	t.tracer.Load().endInQueue(span, failure)
 }
 
 // Join adds a call to those that share a request, and returns the parent for that request. The parent is the first
