@@ -356,7 +356,9 @@ func (a apiClient) loadToken() (string, error) {
 	if a.TokenFile != "" && (token == "" || onlyFileIsFlag) {
 		b, err := readPrefix(a.TokenFile, maxTokenFileBytes)
 		if err != nil {
-			return "", fmt.Errorf("read the token file: %w", err)
+			// The error omits the path, which may be a misplaced token.
+			return "", fmt.Errorf("read the token file: %w: give --token-file the path of a readable file",
+				errors.Unwrap(err))
 		}
 		token = strings.TrimSpace(string(b))
 		if token == "" {

@@ -8,6 +8,7 @@ import (
 	"os"
 	"os/signal"
 	"reflect"
+	"slices"
 	"syscall"
 	"time"
 
@@ -135,6 +136,12 @@ func run(ctx context.Context, args []string, stdout, stderr io.Writer) (code int
 			code = int(exitCode)
 		}
 	}()
+	if i := slices.IndexFunc(args, containsSecret); i >= 0 {
+		safePrintf(stderr, "clusterkit: argument %d contains a cluster's secret: put it in a file for --secret-file, "+
+			"or in CLUSTER_SECRET, and delete it from your shell's history\n", i+1)
+		return exitUsage
+	}
+	stderr = hideCredentials(stderr, args)
 	parser, err := newParser(stdout, stderr)
 	if err != nil {
 		panic(err) // a bug in the struct tags of cli, not a user error
