@@ -61,22 +61,15 @@ func IsSameHost(conn net.Conn) bool {
 // Authenticate runs the client side of the handshake on a new connection to a node. It takes at most two
 // seconds. On failure it closes conn and returns the error.
 func Authenticate(ctx context.Context, conn net.Conn) error {
-	err := clientHandshake(ctx, conn)
-	if err != nil {
-		_ = conn.Close() // the connection is unusable after a partial handshake
-	}
-	return err
+	ctx, cancel := context.WithTimeout(ctx, handshakeTimeout)
+	defer cancel()
+	return netutil.Handshake(ctx, conn, func() error { return clientHandshake(conn) })
 }
 
 var errUnsupported = errors.New("localauth: the server does not support local authentication")
 
 // clientHandshake verifies that the node knows the token, and then sends the client's proof.
-func clientHandshake(ctx context.Context, conn net.Conn) error {
-	ctx, cancel := context.WithTimeout(ctx, handshakeTimeout)
-	defer cancel()
-	// A deadline in the past interrupts blocked I/O.
-	stop := context.AfterFunc(ctx, func() { _ = conn.SetDeadline(time.Unix(1, 0)) })
-	defer stop()
+func clientHandshake(conn net.Conn) error {
 	clientNonce := make([]byte, nonceBytes)
 	_, _ = rand.Read(clientNonce) // never fails
 	if _, err := conn.Write(append(hex.AppendEncode([]byte{helloByte}, clientNonce), helloTerminator...)); err != nil {
