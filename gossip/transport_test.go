@@ -84,6 +84,35 @@ func startUnencrypted(host *simnet.Host) (io.Closer, error) {
 	return closer(list.Shutdown), nil
 }
 
+func TestTransport_LimitsPacketSizeAndQueue(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		network := simnet.New(1)
+		tr, err := newTransport(network.Host("10.0.0.1"), "10.0.0.1:7946", slog.New(slog.DiscardHandler))
+		if err != nil {
+			t.Fatal(err)
+		}
+		defer func() { _ = tr.Shutdown() }()
+		sender, err := network.Host("10.0.0.9").ListenPacket("10.0.0.9:7946")
+		if err != nil {
+			t.Fatal(err)
+		}
+		defer func() { _ = sender.Close() }()
+		for _, step := range []struct{ packets, size, wantQueued int }{
+			{1, maxPacket + 1, 0}, {1, maxPacket, 1}, {packetQueueLen, 1, packetQueueLen},
+		} {
+			for range step.packets {
+				if _, err := sender.WriteTo(make([]byte, step.size), tr.packetConn.LocalAddr()); err != nil {
+					t.Fatal(err)
+				}
+				time.Sleep(time.Second)
+			}
+			if got := len(tr.PacketCh()); got != step.wantQueued {
+				t.Errorf("after %+v: %d packets are queued", step, got)
+			}
+		}
+	})
+}
+
 // Reading an inbound stream fails once it exceeds maxStreamBytes.
 func TestTransport_LimitsStreamSize(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {

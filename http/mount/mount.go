@@ -8,6 +8,7 @@ package mount
 
 import (
 	"bufio"
+	"bytes"
 	"context"
 	"errors"
 	"fmt"
@@ -23,6 +24,7 @@ import (
 	"github.com/skshohagmiah/clusterkit/internal/auth/certs"
 	"github.com/skshohagmiah/clusterkit/internal/auth/httpauth"
 	"github.com/skshohagmiah/clusterkit/internal/topology"
+	"github.com/skshohagmiah/clusterkit/internal/transport/connlimit"
 	"github.com/skshohagmiah/clusterkit/internal/transport/keyed"
 	"github.com/skshohagmiah/clusterkit/internal/transport/netutil"
 	"github.com/skshohagmiah/clusterkit/internal/util/wakeup"
@@ -299,6 +301,37 @@ func ConnContext(ctx context.Context, c net.Conn) context.Context {
 type conn struct {
 	net.Conn
 	isPartial atomic.Bool
+	inHeader  atomic.Bool // the server is waiting for the end of a request's header
+	header    int         // the bytes of that header, with lineBytes more for each line
+}
+
+// lineBytes stands for the map entry that net/http creates for each line of a header.
+const lineBytes = 32
+
+// ConnState is for an HTTP/1 server on a [Listener]. It charges a header's bytes beyond connlimit.FreeBytes to the
+// connection, until the request has ended. It does not charge a body.
+func ConnState(accepted net.Conn, state http.ConnState) {
+	c := accepted.(*conn)
+	c.inHeader.Store(state == http.StateNew || state == http.StateIdle)
+	if c.inHeader.Load() {
+		c.setHeader(0)
+	}
+}
+
+// Read implements net.Conn.
+func (c *conn) Read(b []byte) (int, error) {
+	n, err := c.Conn.Read(b)
+	if c.inHeader.Load() {
+		lines, _, _ := bytes.Cut(b[:n], []byte("\r\n\r\n"))
+		c.setHeader(c.header + len(lines) + lineBytes*bytes.Count(lines, []byte("\n")))
+	}
+	return n, err
+}
+
+func (c *conn) setHeader(size int) {
+	growth := max(size, connlimit.FreeBytes) - max(c.header, connlimit.FreeBytes)
+	c.header = size
+	connlimit.Of(c).Charge(connlimit.MemoryPerByte * growth)
 }
 
 // NetConn returns the wrapped connection.

@@ -32,8 +32,8 @@ func CheckUnusedServer(httpServer *http.Server) error {
 	return nil
 }
 
-// Serve runs httpServer on l, until it fails or is shut down. It wraps httpServer.ConnState and httpServer.Handler,
-// which must not be nil. After CloseListeners, it closes l and returns http.ErrServerClosed.
+// Serve runs httpServer on a [Listener], until it fails or is shut down. It wraps httpServer.ConnState and
+// httpServer.Handler, which must not be nil. After CloseListeners, it closes l and returns http.ErrServerClosed.
 func (s *Servers) Serve(httpServer *http.Server, l net.Listener) error {
 	httpServer.Handler = servedHandler{httpServer.Handler}
 	if !s.add(newAppServer(httpServer)) {
@@ -98,6 +98,9 @@ func newAppServer(httpServer *http.Server) *appServer {
 	httpServer.ConnState = func(conn net.Conn, state http.ConnState) {
 		if !s.track(conn, state) {
 			_ = conn.Close()
+		}
+		if httpServer.Protocols == nil || !httpServer.Protocols.UnencryptedHTTP2() {
+			ConnState(conn, state)
 		}
 		if connState != nil {
 			connState(conn, state)

@@ -46,6 +46,7 @@ func (n *Node) serveHTTP() error {
 
 	server := ckhttp.NewServer(&n.mount, n.logger)
 	server.RegisterOnShutdown(n.mount.API.Close)
+	server.ConnState = mount.ConnState
 	n.mount.Server = server
 	connContext := server.ConnContext
 	server.ConnContext = func(ctx context.Context, conn net.Conn) context.Context {
@@ -53,7 +54,7 @@ func (n *Node) serveHTTP() error {
 	}
 	n.startTask("forwarded http", func(context.Context) error {
 		secured := n.ports.SecureHTTP(ckhttp.Listener(n.Connections.Tunnels, n.logger))
-		_ = server.Serve(secured) // Only the task below ends it, by closing the server.
+		_ = server.Serve(mount.Listener(secured)) // Only the task below ends it, by closing the server.
 		return nil
 	})
 	n.startTask("http", func(ctx context.Context) error {

@@ -65,6 +65,9 @@ var defenses = map[string][]string{
 	"A server that poses as a node learns no token.": {
 		"TestJoin_DoesNotSendTokenToImpostor", "TestSuccessor_GetsNoToken",
 	},
+	"A flood of connections costs CPU time and memory.": {
+		"TestStages_AreBoundedBeforeAuthentication", "TestHandshakeFlood_LeavesTheClusterWorking",
+	},
 	"Give everyone else only the authority's certificate": {"TestPrintedCredentials_DoNotMakeANode"},
 	"To give each node a separate identity":               {"TestCompromisedNode_ActsAsAnotherOnlyWithSecret"},
 }

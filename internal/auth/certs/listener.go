@@ -21,18 +21,25 @@ import (
 // blocks Close for five seconds on every connection whose peer has stopped reading.
 const closeNotifyTimeout = 100 * time.Millisecond
 
+// recordBytes exceeds the largest TLS record (RFC 8446, section 5.2). If crypto/tls reads more without returning data,
+// it is buffering a handshake message, which a client may also send after the handshake.
+const recordBytes = 17 << 10
+
 // Listener adds TLS to an HTTP listener. If mutual is set, every TLS client must present a certificate
 // with a role; otherwise a certificate is optional. If allowPlaintext is set, the listener also
 // accepts connections without TLS. The http.Server must use this package's ConnContext function, so
-// that handlers can inspect the client certificate.
+// that handlers can inspect the client certificate. The listener offers protocols through ALPN.
 //
 // The certificate of a node or an operator exempts its connection from package connlimit. A client's connection stays
 // under that limit until a handler counts it toward the client's own limits.
-func (s *Store) Listener(l net.Listener, allowPlaintext, mutual bool) net.Listener {
-	return s.listener(l, allowPlaintext, s.HTTPServerConfig(mutual))
+func (s *Store) Listener(l net.Listener, allowPlaintext, mutual bool, protocols ...string) net.Listener {
+	config := s.HTTPServerConfig(mutual, protocols...)
+	return netutil.WrapListener(l, func(raw net.Conn) net.Conn {
+		return &serverConn{Conn: raw, store: s, config: config, allowPlaintext: allowPlaintext}
+	})
 }
 
-// ListenerFor is like Listener, but also offers HTTP/2 if server.Protocols asks for it. It replaces that field.
+// ListenerFor is like Listener, and offers HTTP/2 only if server.Protocols asks for it. It replaces that field.
 //
 // net/http looks at the negotiated protocol only on a *tls.Conn, and Accept cannot return one before it has seen the
 // client's first byte. The server therefore takes the decrypted bytes for plaintext, and recognizes HTTP/2 by its
@@ -52,26 +59,7 @@ func (s *Store) ListenerFor(server *http.Server, l net.Listener, allowPlaintext,
 	if protocols.HTTP1() {
 		offered = append(offered, "http/1.1")
 	}
-	return s.listener(l, allowPlaintext, offering(s.HTTPServerConfig(mutual), offered))
-}
-
-// offering returns a configuration like that of serverConfig, which offers the given protocols through ALPN.
-func offering(config *tls.Config, protocols []string) *tls.Config {
-	offer := config.Clone()
-	offer.GetConfigForClient = func(hello *tls.ClientHelloInfo) (*tls.Config, error) {
-		current, err := config.GetConfigForClient(hello) // a new value for each handshake
-		if err == nil {
-			current.NextProtos = protocols
-		}
-		return current, err
-	}
-	return offer
-}
-
-func (s *Store) listener(l net.Listener, allowPlaintext bool, config *tls.Config) net.Listener {
-	return netutil.WrapListener(l, func(raw net.Conn) net.Conn {
-		return &serverConn{Conn: raw, store: s, config: config, allowPlaintext: allowPlaintext}
-	})
+	return s.Listener(l, allowPlaintext, mutual, offered...)
 }
 
 // serverConn is an accepted connection that detects TLS by its first byte. The handshake runs in the
@@ -99,7 +87,11 @@ const httpsRequiredResponse = "HTTP/1.0 400 Bad Request\r\nConnection: close\r\n
 
 func (c *serverConn) Read(b []byte) (int, error) {
 	if secure := c.tls.Load(); secure != nil {
-		return secure.Conn.Read(b)
+		n, err := secure.Conn.Read(b)
+		if n > 0 {
+			connlimit.Of(c.Conn).Meter(recordBytes)
+		}
+		return n, err
 	}
 	n, err := c.Conn.Read(b)
 	if c.sniffed || n == 0 {
@@ -111,6 +103,7 @@ func (c *serverConn) Read(b []byte) (int, error) {
 		replay := netutil.WithPrefix(c.Conn, bytes.Clone(b[:n]))
 		secure := &tlsConn{Conn: tls.Server(replay, c.config), raw: c.Conn}
 		c.tls.Store(secure)
+		connlimit.Of(c.Conn).Meter(connlimit.FreeBytes - n)
 		// The watch must start before the first request, which a client can delay.
 		if err := secure.Handshake(); err != nil {
 			connlimit.Of(c.Conn).CountRefusal()
@@ -123,7 +116,8 @@ func (c *serverConn) Read(b []byte) (int, error) {
 			}
 			secure.watchTrust(c.store)
 		}
-		return secure.Conn.Read(b)
+		connlimit.Of(c.Conn).Meter(recordBytes)
+		return c.Read(b)
 	case !c.allowPlaintext:
 		_, _ = io.WriteString(c.Conn, httpsRequiredResponse) // best effort
 		return 0, errPlaintextRequest

@@ -16,6 +16,7 @@ import (
 
 	"github.com/skshohagmiah/clusterkit/internal/auth/certrole"
 	"github.com/skshohagmiah/clusterkit/internal/auth/secret"
+	"github.com/skshohagmiah/clusterkit/internal/transport/connlimit"
 )
 
 const (
@@ -23,6 +24,8 @@ const (
 	reloadCheckInterval = time.Second
 	// maxFileBytes is the size limit for each PEM file.
 	maxFileBytes = 1 << 20
+	// parsedPerByte is the memory that one byte of a certificate can take once it is parsed.
+	parsedPerByte = 128
 )
 
 // Config says where the certificates of a node come from: either from Secrets, or from the files CA, Cert and Key.
@@ -244,12 +247,12 @@ func (s *Store) ClientConfig() *tls.Config {
 
 // ServerConfig returns the TLS configuration for the cluster port. It accepts only node certificates.
 func (s *Store) ServerConfig() *tls.Config {
-	return s.serverConfig(tls.RequireAndVerifyClientCert, requireRole(s.config.Domain, certrole.Node))
+	return s.serverConfig(tls.RequireAndVerifyClientCert, requireRole(s.config.Domain, certrole.Node), "http/1.1")
 }
 
 // HTTPServerConfig returns the TLS configuration for the HTTP API. It accepts a certificate with any role.
-// Unless mutual is set, it also accepts clients that present no certificate.
-func (s *Store) HTTPServerConfig(mutual bool) *tls.Config {
+// Unless mutual is set, it also accepts clients that present no certificate. It offers protocols through ALPN.
+func (s *Store) HTTPServerConfig(mutual bool, protocols ...string) *tls.Config {
 	verifyRole := func(cs tls.ConnectionState) error {
 		if len(cs.PeerCertificates) == 0 {
 			return nil // crypto/tls has checked whether that is allowed.
@@ -260,16 +263,19 @@ func (s *Store) HTTPServerConfig(mutual bool) *tls.Config {
 		return requireRole(s.config.Domain, certrole.Client)(cs)
 	}
 	if mutual {
-		return s.serverConfig(tls.RequireAndVerifyClientCert, verifyRole)
+		return s.serverConfig(tls.RequireAndVerifyClientCert, verifyRole, protocols...)
 	}
-	return s.serverConfig(tls.VerifyClientCertIfGiven, verifyRole)
+	return s.serverConfig(tls.VerifyClientCertIfGiven, verifyRole, protocols...)
 }
 
 // serverConfig returns a configuration that uses the current credentials for each handshake.
 // It disables session resumption, so that every connection is verified against the current CAs.
-func (s *Store) serverConfig(auth tls.ClientAuthType, verify func(tls.ConnectionState) error) *tls.Config {
-	configFor := func(creds *credentials, host string) *tls.Config {
-		cert, ok := creds.byHost[strings.ToLower(host)]
+func (s *Store) serverConfig(
+	auth tls.ClientAuthType, verify func(tls.ConnectionState) error, protocols ...string,
+) *tls.Config {
+	configFor := func(hello *tls.ClientHelloInfo) (*tls.Config, error) {
+		creds := s.current()
+		cert, ok := creds.byHost[strings.ToLower(hello.ServerName)]
 		if !ok {
 			cert = creds.cert
 		}
@@ -278,16 +284,20 @@ func (s *Store) serverConfig(auth tls.ClientAuthType, verify func(tls.Connection
 			Certificates:           []tls.Certificate{cert},
 			ClientCAs:              creds.roots,
 			ClientAuth:             auth,
-			VerifyConnection:       verify,
 			SessionTicketsDisabled: true,
-			NextProtos:             []string{"http/1.1"},
-		}
+			NextProtos:             protocols,
+			VerifyConnection: func(cs tls.ConnectionState) error {
+				// The client has yet to prove that it has the key, and no CA vouches for what it adds to a chain.
+				for _, presented := range cs.PeerCertificates {
+					if !slices.ContainsFunc(cs.VerifiedChains[0], presented.Equal) {
+						connlimit.Of(hello.Conn).Charge(parsedPerByte * len(presented.Raw))
+					}
+				}
+				return verify(cs)
+			},
+		}, nil
 	}
-	c := configFor(s.loaded.Load(), "")
-	c.GetConfigForClient = func(hello *tls.ClientHelloInfo) (*tls.Config, error) {
-		return configFor(s.current(), hello.ServerName), nil
-	}
-	return c
+	return &tls.Config{MinVersion: tls.VersionTLS13, GetConfigForClient: configFor}
 }
 
 // requireRole returns a VerifyConnection function that rejects a peer without the role.

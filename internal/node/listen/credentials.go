@@ -86,7 +86,7 @@ func (p *Ports) SecureHTTP(l net.Listener) net.Listener {
 	if store == nil {
 		return l
 	}
-	return store.Listener(l, true, false)
+	return store.Listener(l, true, false, "http/1.1")
 }
 
 // Requirement returns what a handler on a listener of SecureHTTP must require, for a level of security.

@@ -9,18 +9,26 @@ import (
 	"github.com/skshohagmiah/clusterkit/internal/transport/netutil"
 )
 
-// sendBufferBytes is the size of the kernel send buffer that LimitSendBuffer requests.
-const sendBufferBytes = 128 << 10
+const (
+	// FreeBytes is how much of a TLS handshake, or of an HTTP header, is not charged. A handshake with a post-quantum
+	// key share and three RSA-4096 certificates has 6 KiB.
+	FreeBytes = 8 << 10
+	// MemoryPerByte is the charge for each further byte. Its buffer grows by doubling, and so does Go's heap.
+	MemoryPerByte = 4
+	// sendBufferBytes is the size of the kernel send buffer that LimitSendBuffer requests.
+	sendBufferBytes = 128 << 10
+)
 
 // Conn is a connection that a [Listener] accepted. It is safe for concurrent use.
 // A nil *Conn stands for a connection that no Listener limits. Every method may be called on a nil
-// *Conn, except Charge, NetConn and the methods of net.Conn.
+// *Conn, except NetConn and the methods of net.Conn.
 type Conn struct {
 	net.Conn
 	listener      *Listener
 	pool          *Listener // listener or its secondary pool; guarded by listener.mu
 	source        *source
 	lastActive    atomic.Uint64 // listener.clock at the last read or write
+	unpaid        atomic.Int64  // bytes read but not charged, less the free ones of Meter
 	authenticated atomic.Bool
 	bytes         int // estimated memory, 0 once untracked; guarded by listener.mu
 
@@ -76,9 +84,20 @@ func (c *Conn) Release() {
 // Limited reports whether c came from a Listener and is still unauthenticated.
 func (c *Conn) Limited() bool { return c != nil && !c.authenticated.Load() }
 
-// Charge records that the server buffers n more bytes until the connection closes; n must not be negative.
-// Every 16 KiB count as one more connection, so Charge may evict connections, including c.
+// Meter makes Read charge all but the next free bytes, until the next call. Read charges bytes only when the server
+// asks for more, because the read that completes a handshake may also bring the start of a request.
+func (c *Conn) Meter(free int) {
+	if c != nil {
+		c.unpaid.Store(-int64(free))
+	}
+}
+
+// Charge records that the server holds n more bytes until the connection closes. A negative n refunds an earlier
+// charge. Every 16 KiB count as one more connection, so Charge may evict connections, including c.
 func (c *Conn) Charge(n int) {
+	if n == 0 || !c.Limited() {
+		return
+	}
 	c.listener.mu.Lock()
 	pool := c.pool
 	if c.bytes > 0 {
@@ -98,9 +117,9 @@ func (c *Conn) MoveToSecondaryPool() {
 	secondary := c.listener.secondary
 	c.listener.mu.Lock()
 	moves := c.pool != secondary && c.bytes > 0
-	if moves {
+	if bytes := c.bytes; moves {
 		c.pool.removeLocked(c)
-		secondary.trackLocked(c)
+		secondary.trackLocked(c, bytes)
 	}
 	c.listener.mu.Unlock()
 	if moves {
@@ -121,7 +140,11 @@ func (c *Conn) LimitSendBuffer() {
 
 // Read implements net.Conn.
 func (c *Conn) Read(b []byte) (int, error) {
+	if c.unpaid.Load() > 0 {
+		c.Charge(MemoryPerByte * int(c.unpaid.Swap(0)))
+	}
 	n, err := c.Conn.Read(b)
+	c.unpaid.Add(int64(n))
 	c.recordActivity(n)
 	return n, err
 }

@@ -4,7 +4,7 @@
 // member now connects. A listener that refused new connections would lock the member out. This one
 // accepts it, and makes space: it evicts the longest-idle connection of the source address that uses
 // the most capacity, which is the flooding host. The member then authenticates. From then on its
-// connection does not count toward the limit, and is never evicted.
+// connection does not count toward the limit, and is never evicted. TestStages lists the bounds of all ports.
 package connlimit
 
 import (
@@ -12,6 +12,7 @@ import (
 	"context"
 	"errors"
 	"log/slog"
+	"math"
 	"net"
 	"net/netip"
 	"slices"
@@ -132,15 +133,16 @@ func (l *Listener) Close() error {
 // add starts to track an accepted connection.
 func (l *Listener) add(conn net.Conn) *Conn {
 	c := &Conn{Conn: conn, listener: l}
+	c.unpaid.Store(math.MinInt64) // All bytes are free until Meter is called.
 	l.mu.Lock()
-	l.trackLocked(c)
+	l.trackLocked(c, connBytes)
 	l.mu.Unlock()
 	l.enforceLimit()
 	return c
 }
 
-// trackLocked counts c toward the limit of l.
-func (l *Listener) trackLocked(c *Conn) {
+// trackLocked counts c, which holds the given bytes, toward the limit of l.
+func (l *Listener) trackLocked(c *Conn, bytes int) {
 	c.pool = l
 	c.lastActive.Store(c.listener.clock.Add(1))
 	addr := sourceAddr(c.RemoteAddr())
@@ -149,7 +151,7 @@ func (l *Listener) trackLocked(c *Conn) {
 	}
 	c.source = l.sources[addr]
 	l.conns = append(l.conns, c)
-	l.chargeLocked(c, connBytes)
+	l.chargeLocked(c, bytes)
 }
 
 // chargeLocked adds bytes, which may be negative, to the usage of c, of its source and of the listener.
@@ -206,9 +208,11 @@ func (l *Listener) evictAbove(maxBytes int, reason string) *Conn {
 	return victim
 }
 
-// evictionOrder sorts by the usage of the source, highest first, and then by last activity, oldest first.
+// evictionOrder sorts by the usage of the source and then of the connection, highest first, and then by last activity,
+// oldest first. A probe thus outlasts large handshakes that come through the same proxy.
 func evictionOrder(a, b *Conn) int {
-	return cmp.Or(cmp.Compare(b.source.bytes, a.source.bytes), cmp.Compare(a.lastActive.Load(), b.lastActive.Load()))
+	return cmp.Or(cmp.Compare(b.source.bytes, a.source.bytes), cmp.Compare(b.bytes/connBytes, a.bytes/connBytes),
+		cmp.Compare(a.lastActive.Load(), b.lastActive.Load()))
 }
 
 // warn logs at most one warning per logInterval, so that a flood cannot fill the disk.

@@ -94,6 +94,14 @@ func TestListener_EvictsLongestIdle(t *testing.T) {
 			prepare: func(conns []*Conn) { conns[2].Charge(2 * connBytes) },
 		},
 		{
+			name: "a source's largest connection", remotes: full[:3], wantClosed: []int{2},
+			prepare: func(conns []*Conn) { conns[2].Charge(connBytes) },
+		},
+		{
+			name: "a refund makes space", remotes: full[:3],
+			prepare: func(conns []*Conn) { conns[2].Charge(connBytes); conns[2].Charge(-connBytes) },
+		},
+		{
 			name: "an IPv6 /64 is one source", wantClosed: []int{1},
 			remotes: []string{hostC, "[2001:db8::1]:1", "[2001:db8::ffff:1%eth0]:1", hostA},
 		},
@@ -126,6 +134,33 @@ func TestListener_EvictsLongestIdle(t *testing.T) {
 			}
 		})
 	}
+}
+
+func TestMeter_ChargesTheExcessOnceTheServerReadsOn(t *testing.T) {
+	t.Parallel()
+	l, _ := newListener(100)
+	l.WithSecondaryPool(rand.Text(), 100)
+	c := l.add(&fakeConn{remote: hostA})
+	read := func(n, wantCharge int) {
+		t.Helper()
+		_, _ = c.Read(make([]byte, n))
+		if got := l.bytes + l.secondary.bytes - connBytes; got != wantCharge {
+			t.Fatalf("the charge is %d bytes, want %d", got, wantCharge)
+		}
+	}
+	read(1<<20, 0)
+	read(1, 0) // Nothing is metered by default.
+	c.Meter(FreeBytes)
+	read(FreeBytes, 0)
+	read(1, 0)
+	read(100, MemoryPerByte)
+	c.Meter(FreeBytes) // The last 100 bytes have completed the stage.
+	read(1, MemoryPerByte)
+	c.MoveToSecondaryPool() // The buffers move with the connection.
+	read(1, MemoryPerByte)
+	c.MarkAuthenticated()
+	read(1<<20, -connBytes)
+	read(1, -connBytes)
 }
 
 func TestListener_FollowsOpenFileLimit(t *testing.T) {

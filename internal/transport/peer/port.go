@@ -151,6 +151,7 @@ func (p *Port) Run(ctx context.Context) error {
 // dispatch performs the handshake on an inbound stream, charges the caller's quota, and queues the
 // stream for the consumer of its kind. It closes the stream if any step fails.
 func (p *Port) dispatch(s *stream) {
+	connlimit.Of(s).Meter(connlimit.FreeBytes)
 	kind, err := p.handshake(s)
 	caller := p.RemoteCaller(s).quotaKey()
 	slots := p.quota
@@ -218,22 +219,19 @@ var expiredDeadline = time.Unix(1, 0)
 func (p *Port) handshake(s *stream) (Kind, error) {
 	ctx, cancel := context.WithTimeout(p.ctx, p.config.Limits.HandshakeTimeout)
 	defer cancel()
-	raw := s.Conn // readPreamble may replace s.Conn while the callback runs.
-	stopTimeout := context.AfterFunc(ctx, func() { _ = raw.SetReadDeadline(expiredDeadline) })
 	var preamble [preambleBytes]byte
 	var recalled MemberTag
-	err := p.readPreamble(ctx, s, preamble[:])
-	kind := Kind(preamble[0])
-	if err == nil && kind == recallKind {
-		_, err = io.ReadFull(s, recalled[:])
-	}
+	err := netutil.Handshake(ctx, s.Conn, func() error {
+		err := p.readPreamble(ctx, s, preamble[:])
+		if err == nil && Kind(preamble[0]) == recallKind {
+			_, err = io.ReadFull(s, recalled[:])
+		}
+		return err
+	})
 	if err != nil {
-		stopTimeout()
 		return 0, err
 	}
-	if !stopTimeout() {
-		return 0, context.Cause(ctx) // the callback has started, and will set an expired deadline
-	}
+	kind := Kind(preamble[0])
 	if _, ok := p.streams[kind]; !ok && kind != recallKind && kind != spareKind {
 		return 0, errUnknownKind
 	}
