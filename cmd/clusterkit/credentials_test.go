@@ -75,7 +75,8 @@ func TestRun_HidesMisplacedCredentials(t *testing.T) {
 			"weight node-1 X", "verify-backup X", "inspect X",
 		} {
 			args := strings.Fields(strings.ReplaceAll(line, "X", credential))
-			if code, out, stderr := runCLI(t.Context(), args...); code == exitOK || revealsPartOf(out+stderr, credential) {
+			code, out, stderr := runCLI(t.Context(), args...)
+			if code == exitOK || revealsPartOf(out+stderr, credential) {
 				t.Errorf("%s in %q: exit code %d, output %q", name, line, code, out+stderr)
 			}
 		}

@@ -119,7 +119,8 @@ var stages = []struct {
 		name: "request in the program's handler", ports: []port{programPort, mountPort},
 		bound: "the header stays charged; the body is left to the handler",
 		enter: func(conn net.Conn) error {
-			return sending("POST / HTTP/1.1\r\nHost: localhost\r\nContent-Length: 1\r\n" + manyLines + "\r\n")(secure(conn))
+			header := "POST / HTTP/1.1\r\nHost: localhost\r\nContent-Length: 1\r\n" + manyLines + "\r\n"
+			return sending(header)(secure(conn))
 		},
 		charge: 4 * (3000*32 - 8<<10),
 	},
@@ -201,8 +202,8 @@ func TestServe_ChargesNeitherBodiesNorFinishedRequests(t *testing.T) {
 				conn := wrap(c.dial(programPort))
 				responses, filler := bufio.NewReader(conn), strings.Repeat("c", 500_000)
 				send := func(cookie string, body []byte) {
-					fmt.Fprintf(conn, "POST / HTTP/1.1\r\nHost: localhost\r\nCookie: %s\r\nContent-Length: %d\r\n\r\n%s",
-						cookie, len(body), body)
+					fmt.Fprintf(conn, "POST / HTTP/1.1\r\nHost: localhost\r\nCookie: %s\r\n", cookie)
+					fmt.Fprintf(conn, "Content-Length: %d\r\n\r\n%s", len(body), body)
 					wantReply(t, readReply(http.ReadResponse(responses, nil)), http.StatusOK, fmt.Sprint(len(body)))
 				}
 				excess := programPort.budget()/connlimit.MemoryPerByte + 1<<20
