@@ -81,7 +81,8 @@ func TestSecret_GivesEachUserItsRights(t *testing.T) {
 		"another token":           {[]string{"--ca", ca, "--token-file", otherToken}, "invalid token"},
 		"another secret":          {[]string{"--secret-file", otherFile}, "does not use this secret"},
 		"another authority":       {[]string{"--ca", otherCA}, "has another authority"},
-		"a misplaced secret":      {[]string{"--secret-file", strings.TrimSpace(secret)}, "a readable file"},
+		"a misplaced secret":      {[]string{"--secret-file", strings.TrimSpace(secret)}, "put it in a file"},
+		"a missing file":          {[]string{"--secret-file", "missing"}, "a readable file"},
 		"nothing":                 {nil, "set --secret-file"},
 	} {
 		code, _, stderr := runCLI(t.Context(), append([]string{"pause", "--addr", addr}, test.flags...)...)
