@@ -266,7 +266,7 @@ func (c *ClusterKit) Handler() http.Handler {
 //     Request.TLS is set for requests that arrive over TLS.
 //   - At most 10,000 connections without a client certificate stay open, or fewer if the process
 //     has a low file limit. A new connection evicts the one that has been idle longest. One whose TLS handshake or
-//     HTTP/1 header exceeds 8 KiB counts as several. Serve cannot see the handshakes of a listener from package tls.
+//     unfinished HTTP/1 header exceeds 8 KiB counts as several. Serve cannot see the handshakes of a tls.Listener.
 //   - A cross-origin browser request that could change state gets status 403, unless its origin is
 //     in Security.TrustedOrigins. Preflights and WebSocket handshakes reach the handler from any origin.
 //   - A request with a client certificate passes through [ClusterKit.Authenticate], so tables

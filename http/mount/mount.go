@@ -67,6 +67,9 @@ func (m *Mount) Admit(grace inflight.Grace, next http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		request := m.Requests.Begin(r.Context(), grace)
 		defer request.End()
+		if c, ok := r.Context().Value(connKey{}).(*conn); ok {
+			c.setHeader(0) // The request is now the program's own, which sets the limits for it.
+		}
 		if r.Header[keyed.AttemptHeader] != nil {
 			m.hasRoutingClients.Store(true)
 		}
@@ -301,15 +304,15 @@ func ConnContext(ctx context.Context, c net.Conn) context.Context {
 type conn struct {
 	net.Conn
 	isPartial atomic.Bool
-	inHeader  atomic.Bool // the server is waiting for the end of a request's header
-	header    int         // the bytes of that header, with lineBytes more for each line
+	inHeader  atomic.Bool  // the server is waiting for the end of a request's header
+	header    atomic.Int64 // the bytes of that header, with lineBytes more for each line
 }
 
 // lineBytes stands for the map entry that net/http creates for each line of a header.
 const lineBytes = 32
 
 // ConnState is for an HTTP/1 server on a [Listener]. It charges a header's bytes beyond connlimit.FreeBytes to the
-// connection, until the request has ended. It does not charge a body.
+// connection, until the request has ended or has reached [Mount.Admit]. It does not charge a body.
 func ConnState(accepted net.Conn, state http.ConnState) {
 	c := accepted.(*conn)
 	c.inHeader.Store(state == http.StateNew || state == http.StateIdle)
@@ -323,14 +326,13 @@ func (c *conn) Read(b []byte) (int, error) {
 	n, err := c.Conn.Read(b)
 	if c.inHeader.Load() {
 		lines, _, _ := bytes.Cut(b[:n], []byte("\r\n\r\n"))
-		c.setHeader(c.header + len(lines) + lineBytes*bytes.Count(lines, []byte("\n")))
+		c.setHeader(int(c.header.Load()) + len(lines) + lineBytes*bytes.Count(lines, []byte("\n")))
 	}
 	return n, err
 }
 
 func (c *conn) setHeader(size int) {
-	growth := max(size, connlimit.FreeBytes) - max(c.header, connlimit.FreeBytes)
-	c.header = size
+	growth := max(size, connlimit.FreeBytes) - max(int(c.header.Swap(int64(size))), connlimit.FreeBytes)
 	connlimit.Of(c).Charge(connlimit.MemoryPerByte * growth)
 }
 

@@ -23,6 +23,7 @@ import (
 	"sync"
 	"sync/atomic"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/skshohagmiah/clusterkit"
@@ -100,7 +101,7 @@ var stages = []struct {
 	},
 	{
 		name: "HTTP/1 header", ports: []port{programPort},
-		bound: "charged beyond 8 KiB until the request ends; the server's MaxHeaderBytes",
+		bound: "charged beyond 8 KiB until the program's handler has it; the server's MaxHeaderBytes",
 		enter: sending("GET / HTTP/1.1\r\nCookie: " + strings.Repeat("c", 200_000)), charge: 4 * (200_000 - 8<<10),
 	},
 	{
@@ -117,12 +118,8 @@ var stages = []struct {
 	},
 	{
 		name: "request in the program's handler", ports: []port{programPort, mountPort},
-		bound: "the header stays charged; the body is left to the handler",
-		enter: func(conn net.Conn) error {
-			header := "POST / HTTP/1.1\r\nHost: localhost\r\nContent-Length: 1\r\n" + manyLines + "\r\n"
-			return sending(header)(secure(conn))
-		},
-		charge: 4 * (3000*32 - 8<<10),
+		bound:    "not charged; the number of connections, the server's MaxHeaderBytes, and the handler's own limits",
+		testedBy: []string{"internal/systemtest TestServe_DoesNotChargeTheRequestsInAHandler"},
 	},
 	{
 		name: "HTTP/2", ports: []port{programPort},
@@ -188,6 +185,25 @@ func TestStages_AreBoundedBeforeAuthentication(t *testing.T) {
 				})
 			})
 		}
+	}
+}
+
+func TestServe_DoesNotChargeTheRequestsInAHandler(t *testing.T) {
+	for _, p := range []port{programPort, mountPort} {
+		t.Run(p.name, func(t *testing.T) {
+			bubble.Test(t, func(t *testing.T) {
+				c := newExposedCluster(t, 2)
+				count := p.budget()/(4*(3000*32-8<<10)) + 5 // They would not fit if their headers stayed charged.
+				conns := c.flood(p, count, func(conn net.Conn) error {
+					defer synctest.Wait()
+					header := "POST / HTTP/1.1\r\nHost: localhost\r\nContent-Length: 1\r\n" + manyLines + "\r\n"
+					return sending(header)(secure(conn))
+				})
+				if open := c.countOpen(conns); open != count {
+					t.Errorf("%d of %d connections are open", open, count)
+				}
+			})
+		})
 	}
 }
 
