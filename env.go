@@ -37,7 +37,7 @@ import (
 //	HTTP_BIND_ADDR       Bind.HTTPAddr               :8080
 //	RAFT_BIND_ADDR       Bind.RaftAddr               :9001
 //	GOSSIP_BIND_ADDR     Bind.GossipAddr             :10001
-//	JOIN_ADDR            JoinAddr                    10.0.0.6:8080,10.0.0.7:8080
+//	JOIN_ADDR            JoinAddr                    10.0.0.6:8080,10.0.0.7:8080, also with INITIAL_MEMBERS
 //	BOOTSTRAP            Bootstrap                   true
 //	INITIAL_MEMBERS      InitialMembers              a=db-a:8080,b=db-b:8080,c=db-c:8080
 //	SEQUENTIAL_START     SequentialStart             true

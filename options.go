@@ -51,6 +51,7 @@ type Options struct {
 	// It lists each initial node as "NodeID=host:port" with its HTTP address, and must be the same
 	// on all nodes. The node with the lowest ID bootstraps the cluster once it has reached
 	// BootstrapExpect of them and none belongs to a cluster. The others join it, and so do nodes that you add later.
+	// If you also set JoinAddr, a new node joins any cluster that it finds there within 2 s, but needs no response.
 	InitialMembers []string
 	// SequentialStart suits an orchestrator that waits until a node is ready before it starts the next
 	// one, or before it publishes the node's DNS name. A starting node then reports ready while it
@@ -61,7 +62,7 @@ type Options struct {
 	// BootstrapExpect is the number of nodes that must be reachable before bootstrap, including the
 	// bootstrap node. It has no effect once the cluster has a member.
 	//
-	// With JoinAddr, it forms a cluster from identical nodes whose names are not known in advance.
+	// With only JoinAddr, it forms a cluster from identical nodes whose names are not known in advance.
 	// JoinAddr must resolve to, or list, all nodes, including those that are not ready. A node joins
 	// the cluster of any of them. If none has a cluster, they choose one node to bootstrap it. Use the
 	// same value on all nodes, and more than half of the number that you start: 3 suits three to five

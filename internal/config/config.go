@@ -256,8 +256,7 @@ func (c *Config) setCluster(reject rejectFunc) {
 	}
 }
 
-// setBootstrap parses InitialMembers and checks that the options do not mix
-// Bootstrap, JoinAddr and InitialMembers.
+// setBootstrap parses InitialMembers and checks that the options do not mix Bootstrap with it or with JoinAddr.
 func (c *Config) setBootstrap(reject rejectFunc) {
 	if c.NodeID == "node-1" && c.JoinAddr == "" && len(c.InitialMembers) == 0 {
 		c.Bootstrap = true
@@ -287,8 +286,8 @@ func (c *Config) setBootstrap(reject rejectFunc) {
 		}
 		return
 	}
-	if c.Bootstrap || c.JoinAddr != "" {
-		reject("InitialMembers excludes Bootstrap and JoinAddr: the list determines the bootstrap node")
+	if c.Bootstrap {
+		reject("InitialMembers excludes Bootstrap: the list determines the bootstrap node")
 	}
 	c.BootstrapExpect = cmp.Or(c.BootstrapExpect, len(c.BootstrapMembers)/2+1)
 	if c.BootstrapExpect <= len(c.BootstrapMembers)/2 || c.BootstrapExpect > len(c.BootstrapMembers) {
@@ -298,7 +297,7 @@ func (c *Config) setBootstrap(reject rejectFunc) {
 }
 
 // DiscoversMembers reports whether the nodes behind JoinAddr form a cluster if none of them has one.
-func (c *Config) DiscoversMembers() bool { return c.BootstrapExpect > 0 && c.JoinAddr != "" }
+func (c *Config) DiscoversMembers() bool { return c.BootstrapExpect > 0 && len(c.InitialMembers) == 0 }
 
 // parsePort returns the port of host:port.
 func parsePort(addr string) (int, error) {

@@ -10,8 +10,8 @@
 //
 //  1. If DataDir has a cluster ID, the node rejoins that cluster. It needs no response from a peer.
 //  2. With Bootstrap, the node creates a cluster.
-//  3. With InitialMembers, it joins the cluster of any of them. If enough of them report that they have none, the first
-//     one creates it.
+//  3. With InitialMembers, it joins the cluster of any of them, or of any node behind JoinAddr. If it finds none, and
+//     enough of the listed nodes report that they have none, the first one creates it.
 //  4. With BootstrapExpect and JoinAddr, it joins the cluster of any node behind JoinAddr. If there is none, those
 //     nodes choose their InitialMembers (see membership.Formation), and the first one follows rule 3.
 //  5. Otherwise it requests the cluster ID and gossip seeds from JoinAddr.
@@ -94,7 +94,7 @@ type Joiner struct {
 	identity *raftstore.Identity
 	logger   *slog.Logger
 
-	// discovery is nil unless the node has both BootstrapExpect and JoinAddr.
+	// discovery is nil unless the node has BootstrapExpect and JoinAddr, but no InitialMembers.
 	discovery *discovery
 	// foundCluster is true once a member has supplied the cluster ID. The node must never bootstrap with that ID.
 	foundCluster bool
@@ -141,7 +141,7 @@ func (j *Joiner) FindCluster(ctx context.Context) (Target, error) {
 		}
 		return target, err
 	case len(j.config.BootstrapMembers) > 0:
-		return j.joinInitialMembers(ctx, j.config.BootstrapMembers)
+		return j.joinListedOrRevealedCluster(ctx)
 	case j.config.DiscoversMembers():
 		return j.joinDiscoveredMembers(ctx)
 	case j.config.JoinAddr == "":
@@ -160,7 +160,7 @@ func (j *Joiner) rejoin(ctx context.Context, clusterID string) (Target, error) {
 	// The others store the ID only after they have received the log, which makes the bootstrap a no-op.
 	mayHaveBootstrapped := j.MayBootstrap() || j.config.DiscoversMembers()
 	target := Target{ClusterID: clusterID, Bootstrap: mayHaveBootstrapped && !j.foundCluster}
-	if j.config.JoinAddr == "" {
+	if j.config.JoinAddr == "" || len(j.config.BootstrapMembers) > 0 { // With a list, JoinAddr must delay no restart.
 		return target, nil
 	}
 	info, _, err := j.queryMembers(ctx, j.config.JoinAddrs)
@@ -212,6 +212,28 @@ func (j *Joiner) MayBootstrap() bool { return j.config.Bootstrap || j.isFirstIni
 // isFirstInitialMember reports whether this node is the one in InitialMembers that bootstraps the cluster.
 func (j *Joiner) isFirstInitialMember() bool {
 	return len(j.config.BootstrapMembers) > 0 && j.config.BootstrapMembers[0].ID == j.config.NodeID
+}
+
+// joinListedOrRevealedCluster is joinInitialMembers, except that any node behind JoinAddr may reveal a cluster.
+//
+// Suppose that the list changes from app-0 to app-3 before app-3 has joined. Only JoinAddr then leads to the cluster.
+// It need not respond, so its requests run in parallel with those to the list, and share one timeout with their lookup.
+func (j *Joiner) joinListedOrRevealedCluster(ctx context.Context) (Target, error) {
+	asking, cancel := context.WithTimeout(ctx, joinRequestTimeout)
+	defer cancel()
+	responses := make(chan []joinResponse, 1)
+	go func() { responses <- j.queryAll(asking, j.expandAddrs(asking, j.config.JoinAddrs), j.isJoinable) }()
+	target, err := j.joinInitialMembers(ctx, j.config.BootstrapMembers)
+	if errors.Is(err, ErrRefused) || (err == nil && !target.Bootstrap) {
+		cancel()
+		<-responses
+		return target, err
+	}
+	isMember := func(r joinResponse) bool { return r.info.ClusterID != "" && j.checkPeer(r) == nil }
+	if slices.ContainsFunc(<-responses, isMember) {
+		return j.join(ctx, j.config.JoinAddrs...)
+	}
+	return target, cmp.Or(err, ctx.Err())
 }
 
 // joinInitialMembers joins the cluster of any of the initial members. If none has a cluster, the

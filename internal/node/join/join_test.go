@@ -10,8 +10,11 @@ import (
 	"net"
 	"net/http"
 	"net/http/httptest"
+	"net/netip"
 	"strings"
 	"testing"
+	"testing/synctest"
+	"time"
 
 	"github.com/skshohagmiah/clusterkit/internal/config"
 	"github.com/skshohagmiah/clusterkit/internal/node/listen"
@@ -98,6 +101,89 @@ func TestInitialMembers_AmbiguousResponsePreventsBootstrap(t *testing.T) {
 	}
 }
 
+// The node is the first of its InitialMembers, and the other one has no cluster. JoinAddr is the name of a Service that
+// has two pods without a cluster, and a third.
+func TestInitialMembers_JoinAddrRevealsAClusterButNeedNotRespond(t *testing.T) {
+	t.Parallel()
+	const hangs, refuses, bootstraps, waits = "hangs", "refuses", "bootstraps", "waits"
+	for name, tc := range map[string]struct {
+		third, lookup, want string
+		within              time.Duration
+	}{
+		"a member":                  {third: validBody, want: "c-1"},
+		"a member without a leader": {third: `{"node_id":"old","cluster_id":"c-1"}`, want: waits},
+		"another cluster":           {third: strings.Replace(validBody, "default", "other", 1), want: bootstraps},
+		"a new pod":                 {third: freshBody, want: bootstraps},
+		"a pod that refuses":        {third: refuses, want: bootstraps},
+		"a pod that hangs":          {third: hangs, want: bootstraps, within: joinRequestTimeout},
+		"no such name":              {lookup: refuses, want: bootstraps},
+		"a lookup that hangs":       {lookup: hangs, want: bootstraps, within: joinRequestTimeout},
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			j := newTestJoiner(t, config.Options{
+				NodeID: "a", InitialMembers: []string{"a=127.0.0.1:80", "b=127.0.0.2:80"}, JoinAddr: "nodes:80",
+				RaftAddr: "127.0.0.1:0", Config: &topology.Config{ClusterName: "default"},
+				AuthToken: "t0ken-t0ken-t0ken",
+			})
+			j.ports.Network = serviceNetwork{bodies: map[string]string{
+				"127.0.0.1:80": freshBody, "127.0.0.2:80": freshBody, "127.0.0.3:80": tc.third, "nodes:80": tc.lookup,
+			}}
+			began := time.Now()
+			target, err := j.joinListedOrRevealedCluster(t.Context())
+			got := target.ClusterID
+			if err != nil {
+				got = waits
+			} else if target.Bootstrap {
+				got = bootstraps
+			}
+			if got != tc.want || time.Since(began) > tc.within {
+				t.Errorf("%s: got %s (%v) after %v, want %s within %v",
+					name, got, err, time.Since(began), tc.want, tc.within)
+			}
+
+			defer time.Sleep(time.Minute) // for the dials that hang
+
+			began = time.Now()
+			if _, err := j.rejoin(t.Context(), "c-1"); err != nil || time.Since(began) > 0 {
+				t.Errorf("%s: a restart got %v after %v, want no wait", name, err, time.Since(began))
+			}
+		})
+	}
+}
+
+// serviceNetwork resolves each name to three addresses. bodies has the response of each address, or "hangs" or
+// "refuses". The entry of a name has the fault of its lookup, if any.
+type serviceNetwork struct {
+	config.Network
+	bodies map[string]string
+}
+
+func (n serviceNetwork) fault(ctx context.Context, addr string) error {
+	switch n.bodies[addr] {
+	case "hangs":
+		<-ctx.Done()
+		return ctx.Err()
+	case "refuses":
+		return errors.New("refused")
+	}
+	return nil
+}
+
+func (n serviceNetwork) LookupHost(ctx context.Context, host string) ([]netip.Addr, error) {
+	first := netip.MustParseAddr("127.0.0.1")
+	return []netip.Addr{first, first.Next(), first.Next().Next()}, n.fault(ctx, host+":80")
+}
+
+func (n serviceNetwork) DialContext(ctx context.Context, addr string) (net.Conn, error) {
+	ctx, cancel := context.WithTimeout(ctx, time.Minute) // http.Transport does not cancel its dials.
+	defer cancel()
+	if err := n.fault(ctx, addr); err != nil {
+		return nil, err
+	}
+	return cannedNetwork{response: okHeader + n.bodies[addr]}.DialContext(ctx, addr)
+}
+
+const freshBody = `{"node_id":"b","cluster_id":""}`
 const okHeader = "HTTP/1.1 200 OK\r\nConnection: close\r\n\r\n"
 const validBody = `{"node_id":"node-1","cluster_id":"c-1","gossip_addrs":["10.0.0.1:9"],` +
 	`"config":{"cluster_name":"default","partition_count":16,"replication_factor":3},"hash":"xxhash64"}`
