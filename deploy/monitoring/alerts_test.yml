@@ -349,3 +349,16 @@ tests:
     promql_expr_test:
       - {eval_time: 4m, expr: *firing}
       - {eval_time: 6m, expr: *firing, exp_samples: [{labels: '{alertname="ClusterKitKeysParked"}', value: 1}]}
+
+  - name: a leave is blocked, and the alert leaves most of a pod's hour to act
+    interval: 1m
+    input_series:
+      - {series: 'clusterkit_build_info{job="kv", instance="a"}', values: '1x200'}
+      - series: 'clusterkit_problems{job="kv", instance="a", kind="leave_blocked", severity="degraded"}'
+        values: '1x30 stale'
+    promql_expr_test:
+      - {eval_time: 9m, expr: *firing}
+      - eval_time: 11m
+        expr: 'count by (alertname, kind) (ALERTS{alertstate="firing"})'
+        exp_samples: [{labels: '{alertname="ClusterKitDegraded", kind="leave_blocked"}', value: 1}]
+      - {eval_time: 35m, expr: *firing}

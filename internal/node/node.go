@@ -79,7 +79,9 @@ type Node struct {
 	positions report.Positions
 	problems  *report.Problems
 
-	storeUsesWrite bool // Options.StoreUsesWrite, unless package store has set it during Start
+	storeUsesWrite     bool                      // Options.StoreUsesWrite, unless package store has set it during Start
+	leavesStalledSince atomic.Pointer[time.Time] // nil unless health.LeavesStall is true
+	awaitsSuccessor    atomic.Bool               // see health.Observations
 
 	lifecycle lifecycle.Tracker
 	stop      stopSignals

@@ -100,11 +100,25 @@ func (n *Node) Observations() health.Observations {
 	seen := health.Observations{
 		Node: n.ID(), NoQuorum: !n.member.hasQuorum(), Recovering: n.isRecovering(),
 		Disconnected: n.Connections.Disconnected(), ExpectsCalls: n.Readiness.ExpectsCalls(),
+		AwaitsSuccessor: n.awaitsSuccessor.Load(),
 	}
 	if seen.NoQuorum {
 		seen.NoQuorumCause = n.Readiness.ExplainNoQuorum()
 	}
+	if since := n.leavesStalledSince.Load(); since != nil {
+		seen.LeavesStalledFor = time.Since(*since)
+	}
 	return seen
+}
+
+// observeEntry runs for each entry of the Raft log, so that it misses no short move.
+func (n *Node) observeEntry(before, after *topology.Topology, self topology.Incarnation) {
+	n.failovers.Apply(before, after, self)
+	if health.LeavesStall(after) {
+		n.leavesStalledSince.CompareAndSwap(nil, new(time.Now()))
+	} else {
+		n.leavesStalledSince.Store(nil)
+	}
 }
 
 // isRecovering reports whether the topology may still hide the failures of a lost quorum. No process sees the loss

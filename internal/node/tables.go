@@ -184,6 +184,9 @@ func (h tableHost) GateMoves(isOpen func(*topology.Topology) bool) {
 	}
 }
 
+// SetAwaitsSuccessor implements tablehost.Node.
+func (h tableHost) SetAwaitsSuccessor(awaits bool) { h.awaitsSuccessor.Store(awaits) }
+
 // AdvancePlanner implements tablehost.Node.
 func (h tableHost) AdvancePlanner(d time.Duration) {
 	if m := h.member.Load(); m != nil {

@@ -296,7 +296,7 @@ func (n *Node) openRaft(m *member, target join.Target) error {
 		AuthorizePeer:  m.peers.AuthenticateConn,
 		// Only incoming requests call LeaderSilent, and m.leases is set before the port accepts any.
 		LeaderSilent: func(term uint64) bool { return m.leases.LeaderSilent(term) },
-		OnApply:      func(before, after *topology.Topology) { n.failovers.Apply(before, after, self) },
+		OnApply:      func(before, after *topology.Topology) { n.observeEntry(before, after, self) },
 		Logger:       m.logger,
 	})
 	if err != nil {

@@ -39,6 +39,8 @@ type Node interface {
 	DataDir() string
 	// AddMetrics makes each scrape of the node's metrics call collect. Scrapes may be concurrent.
 	AddMetrics(collect func(chan<- prometheus.Metric))
+	// SetAwaitsSuccessor sets the field of that name in the node's health.Observations.
+	SetAwaitsSuccessor(awaits bool)
 	// Abort stops a started node as a fatal error does: without a handover. It does not wait.
 	// Package clustertest uses it to simulate a crash.
 	Abort(cause error)

@@ -4,6 +4,7 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/skshohagmiah/clusterkit/internal/topology"
 	"github.com/skshohagmiah/clusterkit/rebalance/load"
@@ -35,6 +36,10 @@ func newHealthyCluster() *cluster {
 
 func (c *cluster) crashFollower() {
 	c.b.State, c.b.Reason, c.follower.State = topology.NodeDown, topology.DownCrash, topology.ReplicaLearner
+}
+
+func (c *cluster) stallLeave() {
+	c.b.Intent, c.seen.LeavesStalledFor = topology.IntentLeave, 30*time.Second
 }
 
 func (c *cluster) forwardOnly() { c.a.ForwardOnly, c.b.ForwardOnly, c.c.ForwardOnly = true, true, true }
@@ -121,6 +126,27 @@ var healthCases = []struct {
 	{"degraded no_room low_space@b", "add disk space", func(c *cluster) {
 		c.PartitionBytes, c.b.CapacityBytes, c.c.CapacityBytes, c.b.Intent = []int64{95}, 100, 100, topology.IntentDrain
 	}},
+	{"degraded leave_blocked@b", "b cannot leave, because the nodes that", (*cluster).stallLeave},
+	{"healthy", "", func(c *cluster) { c.stallLeave(); c.seen.LeavesStalledFor-- }},
+	{"healthy", "", func(c *cluster) { c.stallLeave(); c.b.Intent, c.c.Intent = "", topology.IntentLeave }},
+	{"degraded leave_blocked@b", "min-in-sync-replicas is 2", func(c *cluster) {
+		c.stallLeave()
+		c.c.Intent, c.Settings.MinInSyncReplicas = topology.IntentLeave, 2
+	}},
+	{"degraded leave_blocked@b", "is cordoned", func(c *cluster) { c.stallLeave(); c.c.Intent = "cordon" }},
+	{"degraded leave_blocked@b", "full", func(c *cluster) {
+		c.stallLeave()
+		c.c.Impairment = topology.ImpairmentDiskFull
+	}},
+	{"degraded no_room leave_blocked@b", "", func(c *cluster) {
+		c.stallLeave()
+		c.PartitionBytes, c.c.CapacityBytes = []int64{95}, 100
+	}},
+	{"degraded leave_blocked@b paused", "moves are paused", func(c *cluster) {
+		c.stallLeave()
+		c.Pause = &topology.Pause{Reason: topology.PauseOperator}
+	}},
+	{"degraded leave_blocked@a", "no node that stays is up", func(c *cluster) { c.seen.AwaitsSuccessor = true }},
 	{"degraded unfinished_restore", "--discard", func(c *cluster) { c.Restore = &topology.Restore{} }},
 	{"degraded recovering", "", func(c *cluster) { c.seen.Recovering = true }},
 	{"critical disconnected@a disconnected@a", "a cannot connect to b", func(c *cluster) {
@@ -180,6 +206,32 @@ func TestOf_FindsEachProblem(t *testing.T) {
 		}
 		if got != tc.want {
 			t.Errorf("got %s, want %s", got, tc.want)
+		}
+	}
+}
+
+func TestLeavesStall(t *testing.T) {
+	addLearner := func(c *cluster, problem string) {
+		learner := topology.Replica{Node: "c", State: topology.ReplicaLearner, Problem: problem}
+		c.partition.Replicas = append(c.partition.Replicas, learner)
+	}
+	for name, tc := range map[string]struct {
+		change func(*cluster)
+		want   bool
+	}{
+		"nothing happens":        {func(*cluster) {}, true},
+		"the node only drains":   {func(c *cluster) { c.b.Intent = topology.IntentDrain }, false},
+		"the node is down":       {(*cluster).crashFollower, false},
+		"a replica moves":        {func(c *cluster) { c.partition.Move = &topology.Move{From: "b"} }, false},
+		"a replica catches up":   {func(c *cluster) { addLearner(c, "") }, false},
+		"its copy has failed":    {func(c *cluster) { addLearner(c, "an error") }, true},
+		"its node has gone down": {func(c *cluster) { addLearner(c, ""); c.c.State = topology.NodeDown }, true},
+	} {
+		c := newHealthyCluster()
+		c.b.Intent = topology.IntentLeave
+		tc.change(c)
+		if got := LeavesStall(c.Topology); got != tc.want {
+			t.Errorf("%s: got %t, want %t", name, got, tc.want)
 		}
 	}
 }

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"fmt"
 	"strings"
+	"time"
 
 	"github.com/skshohagmiah/clusterkit/rebalance/load"
 	public "github.com/skshohagmiah/clusterkit/topology"
@@ -23,6 +24,10 @@ type Observations struct {
 	Recovering bool
 	// Disconnected has the IDs of the active nodes to which it cannot connect.
 	Disconnected []string
+	// LeavesStalledFor is how long [LeavesStall] has been true for all its topologies.
+	LeavesStalledFor time.Duration
+	// AwaitsSuccessor means that it must leave, but is only cordoned, because no node that stays is active.
+	AwaitsSuccessor bool
 	Measurements
 }
 
