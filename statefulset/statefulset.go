@@ -34,12 +34,19 @@ import (
 //   - If the StatefulSet wants no pod or is being deleted, the node stops with its data, and copies nothing.
 //   - If the API refuses, or does not respond for 10 s, the node logs that and stops as in the first case.
 //
-// A leaving pod reads the StatefulSet twice a second. It cancels its leave and stops with its data if the StatefulSet
-// wants it again or wants no pod, and 40 s before its grace period ends. Partitions may then be offline until you scale
-// up again. With the default ShutdownTimeout, a pod that is not leaving returns within 50 s.
+// A leaving pod reads the StatefulSet twice a second. If you scale up again, it cancels its leave, and keeps serving
+// until the cluster can spare it. That may take as long as a leave, because all such pods must restart. With the
+// default ShutdownTimeout, a pod that has never begun to leave returns within 50 s.
 //
-// Pods restart if you scale up while they leave, which can fail requests, so keep an autoscaler's stabilization window.
-// An explicit MinInSyncReplicas of 2 keeps the second pod from leaving.
+// A pod that has begun to leave gives up, and stops with its data, in three cases:
+//
+//   - The StatefulSet wants no pod.
+//   - Only 40 s remain of its grace period. Partitions may then be offline until you scale up again.
+//   - The API has refused it for 60 s, and no node is up that stays. "kubectl delete -k" has that effect, because it
+//     deletes the service account too.
+//
+// Health reports a leave that cannot proceed. For example, an explicit MinInSyncReplicas of 2 keeps the second pod from
+// leaving. Run logs a warning at its start if it cannot read the StatefulSet, or if that does not exist.
 //
 // If the StatefulSet grows again, a new pod gets the volume of a node that has left. Its node joins, and copies all its
 // replicas again. A container that restarts within the old pod does not: Run returns ErrLeft, so that an operator's

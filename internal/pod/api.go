@@ -60,7 +60,8 @@ type metadata struct {
 	DeletionGracePeriodSeconds int64     `json:"deletionGracePeriodSeconds"`
 }
 
-// wantedPods returns the ordinals that a StatefulSet wants. One that is being deleted, or is gone, wants none.
+// wantedPods returns the ordinals that a StatefulSet wants. One that is being deleted wants none. If it does not exist,
+// the error is errNotFound.
 func (a API) wantedPods(ctx context.Context, name string) (ordinals, error) {
 	var set struct {
 		Metadata metadata `json:"metadata"`
@@ -73,9 +74,7 @@ func (a API) wantedPods(ctx context.Context, name string) (ordinals, error) {
 	}
 	_, err := a.get(ctx, "apis/apps/v1", "statefulsets/"+name, &set)
 	switch {
-	case errors.Is(err, errNotFound), err == nil && !set.Metadata.DeletionTimestamp.IsZero():
-		return ordinals{}, nil
-	case err != nil:
+	case err != nil, !set.Metadata.DeletionTimestamp.IsZero():
 		return ordinals{}, err
 	case set.Spec.Replicas == nil:
 		return ordinals{}, fmt.Errorf("the response for the StatefulSet %s has no spec.replicas", name)

@@ -16,6 +16,10 @@ import (
 // ShutdownTimeout, and the rest to read the API and cancel the leave.
 const stopReserve = 40 * time.Second
 
+// refusalTimeout is how long the API must refuse a pod before that counts as a sign of an uninstall. It outlasts a tool
+// that deletes a role binding and creates it again.
+const refusalTimeout = time.Minute
+
 // fate is what a pod does after SIGTERM.
 type fate uint8
 
@@ -30,6 +34,8 @@ const (
 	fateStopAll
 	// fateOutOfTime means that the node stops with its data now, although no pod will replace it.
 	fateOutOfTime
+	// fateUninstalled means that the node stops with its data, because its service account and its cluster are gone.
+	fateUninstalled
 )
 
 // ordinals are the numbers of the pods that a StatefulSet wants.
@@ -87,6 +93,27 @@ func (p podName) isUnwanted(n *topology.Node, wanted ordinals) bool {
 	return ok && other.set == p.set && !wanted.contains(other.ordinal)
 }
 
+// nodesThatStay returns the IDs of the other active nodes that are not about to go, as far as the pod can tell.
+func (p podName) nodesThatStay(t *topology.Topology, wanted ordinals) (ids []string) {
+	for _, n := range t.Nodes {
+		if other, _ := parsePodName(n.ID); other != p && !p.isUnwanted(n, wanted) && n.CanKeepReplicas() {
+			ids = append(ids, n.ID)
+		}
+	}
+	return ids
+}
+
+// isUninstalled reports whether a pod should give up its leave, or its wait for a turn. staying is the result of
+// nodesThatStay, and disconnected has the nodes whose heartbeats fail. A topology alone would not do, because it stops
+// changing when the quorum is lost.
+//
+// Suppose that "kubectl delete -k" runs while app-3 leaves. That deletes the service account too, so app-3 never reads
+// that its StatefulSet is gone. A refusal alone may be a mistake in a role, and missing nodes may be restarting.
+func isUninstalled(refusedFor time.Duration, staying, disconnected []string) bool {
+	isUp := func(id string) bool { return !slices.Contains(disconnected, id) }
+	return refusedFor >= refusalTimeout && !slices.ContainsFunc(staying, isUp)
+}
+
 // awaitsOthers reports whether another pod is unwanted, but seems not to have its signal yet.
 //
 // Suppose that nine pods become three, and that app-8 gets its signal first. If it began to leave, it would copy to
@@ -104,8 +131,7 @@ func (p podName) awaitsOthers(t *topology.Topology, wanted ordinals) bool {
 func (p podName) nextIntent(
 	t *topology.Topology, wanted ordinals, current topology.NodeIntent, isPatient bool,
 ) topology.NodeIntent {
-	canTakeOver := func(n *topology.Node) bool { return !p.isUnwanted(n, wanted) && n.CanKeepReplicas() }
-	if !slices.ContainsFunc(t.Nodes, canTakeOver) || (isPatient && p.awaitsOthers(t, wanted)) {
+	if len(p.nodesThatStay(t, wanted)) == 0 || (isPatient && p.awaitsOthers(t, wanted)) {
 		return cmp.Or(current, topology.IntentCordon)
 	}
 	return topology.IntentLeave

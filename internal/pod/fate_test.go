@@ -83,3 +83,30 @@ func TestNextIntent(t *testing.T) {
 		}
 	}
 }
+
+// The StatefulSet app wants one pod. The decision is that of app-2.
+func TestIsUninstalled(t *testing.T) {
+	type node = topology.Node
+	active := func(id string) node { return node{ID: id, State: topology.NodeActive} }
+	leaving := node{ID: "green-0", State: topology.NodeActive, Intent: topology.IntentLeave}
+	for name, test := range map[string]struct {
+		refusedFor   time.Duration
+		other        node
+		disconnected []string
+		want         bool
+	}{
+		"the wanted pod is up":          {time.Hour, active("app-0"), nil, false},
+		"it is down":                    {time.Minute, node{ID: "app-0", State: topology.NodeDown}, nil, true},
+		"only the topology has it up":   {time.Minute, active("app-0"), []string{"app-0"}, true},
+		"the refusal is too recent":     {59 * time.Second, active("app-0"), []string{"app-0"}, false},
+		"only a surplus pod is up":      {time.Minute, active("app-1"), nil, true},
+		"another StatefulSet is up":     {time.Hour, active("green-1"), nil, false},
+		"only a node that leaves is up": {time.Minute, leaving, nil, true},
+	} {
+		cluster := &topology.Topology{Nodes: []*node{new(active("app-2")), &test.other}}
+		staying := podName{"app", 2}.nodesThatStay(cluster, ordinals{0, 1})
+		if got := isUninstalled(test.refusedFor, staying, test.disconnected); got != test.want {
+			t.Errorf("%s: the result is %t, want %t", name, got, test.want)
+		}
+	}
+}

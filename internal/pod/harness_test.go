@@ -17,6 +17,7 @@ import (
 	"github.com/skshohagmiah/clusterkit/internal/testutil/bubble"
 	"github.com/skshohagmiah/clusterkit/internal/testutil/kubeapi"
 	"github.com/skshohagmiah/clusterkit/replica"
+	"github.com/skshohagmiah/clusterkit/topology"
 )
 
 const (
@@ -38,6 +39,7 @@ type set struct {
 	// These apply to the pods that start or end next.
 	gracePeriod    time.Duration
 	initialMembers []int
+	lacksJoinAddr  bool
 
 	uids     map[int]string
 	copyTime atomic.Int64
@@ -99,6 +101,12 @@ func (s *set) configure(i int, o *clusterkit.Options) {
 	o.Bootstrap, o.JoinAddr = false, ""
 	for _, member := range s.initialMembers {
 		o.InitialMembers = append(o.InitialMembers, fmt.Sprintf("%s=10.0.0.%d:8080", name(member), member+1))
+	}
+	for pod := range len(s.copiesTo) { // The name of the headless Service resolves to all pods.
+		o.JoinAddr = strings.TrimPrefix(fmt.Sprintf("%s,10.0.0.%d:8080", o.JoinAddr, pod+1), ",")
+	}
+	if s.lacksJoinAddr {
+		o.JoinAddr = ""
 	}
 	o.Config.PartitionCount = 8
 	o.Withdraw = 4 * time.Second
@@ -306,6 +314,34 @@ func (s *set) expectMembers(ordinals ...int) {
 			s.t.Fatalf("read note %d of %d: %v", key, s.written, err)
 		}
 	}
+}
+
+// expectBlockedLeave checks that the health of a pod comes to report a blocked leave, with the given reason.
+func (s *set) expectBlockedLeave(ordinal int, reason string) {
+	s.t.Helper()
+	s.await("health says that "+reason, func() bool {
+		return strings.Contains(fmt.Sprint(s.Node(ordinal).Health().Find(topology.ProblemLeaveBlocked)), reason)
+	})
+}
+
+// replaceAsTheyExit creates each of the signaled pods again, a while after it has exited.
+func (s *set) replaceAsTheyExit(startup time.Duration, ordinals ...int) {
+	s.t.Helper()
+	pending := slices.Clone(ordinals)
+	s.await("all pods are replaced", func() bool {
+		pending = slices.DeleteFunc(pending, func(i int) bool {
+			select {
+			case <-s.App(i).exited:
+				if time.Since(s.App(i).exitedAt) >= startup {
+					s.createPods(i)
+					return true
+				}
+			default:
+			}
+			return false
+		})
+		return len(pending) == 0
+	})
 }
 
 // expectAdviceToScaleUp checks that the cluster is broken, and that its health says how to repair it.

@@ -90,6 +90,7 @@ func TestManual_MinimumOfTwoKeepsTheSecondPod(t *testing.T) {
 		s.writeDuring(0, func() {
 			surplus := s.shrink(1)
 			time.Sleep(3 * time.Minute)
+			s.expectBlockedLeave(0, "min-in-sync-replicas is 2")
 			if !slices.ContainsFunc(s.Running(), func(i int) bool { return i > 0 }) {
 				t.Error("both pods have left, so a write has only one replica")
 			}

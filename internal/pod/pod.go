@@ -121,12 +121,17 @@ func (p *Pod) hasLeftByRequest(runErr error) bool {
 		(p.leave == nil || p.leave.PodUID == p.uid)
 }
 
-// checkAccess warns of a missing permission or route now, because the first scale-in would be too late.
+// checkAccess warns of a missing permission, route or StatefulSet now, because a scale-in would be too late.
 func (p *Pod) checkAccess(ctx context.Context) {
 	if p.api.URL == "" {
 		return
 	}
 	_, err := p.api.wantedPods(ctx, p.name.set)
+	if errors.Is(err, errNotFound) {
+		p.logger.Warn("the StatefulSet does not exist, so a scale-in only stops this pod: run it in a StatefulSet, "+
+			"and set NODE_ID from metadata.name", "statefulset", p.name.set)
+		return
+	}
 	if err == nil {
 		_, err = p.api.deletionOf(ctx, p.host.ID(), p.uid)
 	}

@@ -99,7 +99,7 @@ func TestScaleIn_PodLeavesWhileTheOthersReturnFromACrash(t *testing.T) {
 
 func TestScaleIn_PodThatNeverJoinedExits(t *testing.T) {
 	testSet(t, 3, func(t *testing.T, s *set) {
-		s.initialMembers = []int{7, 8, 9} // None of them runs.
+		s.initialMembers, s.lacksJoinAddr = []int{7, 8, 9}, true // None of them runs.
 		s.grow(4)
 		s.awaitExit(shortGrace, s.shrink(3)...)
 		s.expectMembers(0, 1, 2)
@@ -114,6 +114,8 @@ func TestScaleIn_PodWithTheVolumeOfAnEarlierClusterExits(t *testing.T) {
 			s.must(os.RemoveAll(s.DataDir(i)))
 		}
 		s.written = 0
+		s.grow(3) // With node-3, JoinAddr could reveal its cluster, and the others would create none.
+		s.WaitHealthy()
 		s.grow(4)
 		s.awaitExit(shortGrace, s.shrink(3)...)
 
@@ -255,10 +257,6 @@ func (s *set) returnAfterLeave(replicas int) {
 
 func TestLeave_EndsEarly(t *testing.T) {
 	for name, interrupt := range map[string]func(s *set, surplus []int){
-		"the pods are wanted again": func(s *set, surplus []int) {
-			s.api.Scale(0, 5)
-			s.awaitExit(shortGrace+2*time.Second, surplus...)
-		},
 		"no pod is wanted": func(s *set, surplus []int) {
 			s.api.Scale(0, 0)
 			s.deletePods(0)
@@ -279,6 +277,192 @@ func TestLeave_EndsEarly(t *testing.T) {
 			})
 		})
 	}
+}
+
+func TestCanceledLeave_PodsTakeTurns(t *testing.T) {
+	testSet(t, 7, func(t *testing.T, s *set) {
+		s.writeDuring(0, func() {
+			s.slowDownCopies()
+			surplus := s.shrink(3)
+			time.Sleep(15 * time.Second)
+			s.api.Scale(0, 7)
+			s.speedUpCopies()
+			s.replaceAsTheyExit(40*time.Second, surplus...)
+		})
+		s.expectMembers(span(0, 7)...)
+	})
+}
+
+// The cluster has only two nodes when node-1 is wanted again, and a write needs both.
+func TestCanceledLeave_WaitsForThePodsThatHadLeft(t *testing.T) {
+	testSet(t, 3, func(t *testing.T, s *set) {
+		s.must(s.Node(0).Admin().Configure(t.Context(), clusterkit.Settings{MinInSyncReplicas: 2}))
+		s.awaitExit(time.Hour, s.shrink(2)...)
+		s.shrink(1)
+		s.expectBlockedLeave(0, "min-in-sync-replicas")
+		s.writeDuring(0, func() {
+			s.api.Scale(0, 3)
+			time.Sleep(time.Minute)
+			s.createPods(2)
+			s.replaceAsTheyExit(20*time.Second, 1)
+		})
+		s.expectMembers(0, 1, 2)
+	})
+}
+
+// cancelLeaveWithoutATurn returns when node-1 and node-2 have canceled their leaves. The cluster can spare neither,
+// because node-0 is down.
+func (s *set) cancelLeaveWithoutATurn() {
+	s.must(s.Node(0).Admin().PauseRebalancing(s.t.Context(), 0, "keeps the replicas in place"))
+	s.shrink(1)
+	time.Sleep(5 * time.Second)
+	s.Kill(0)
+	time.Sleep(5 * time.Second)
+	s.api.Scale(0, 3)
+	s.await("the leaves are canceled", func() bool { return strings.Count(s.logText(), "the leave is canceled") == 2 })
+}
+
+func TestCanceledLeave_WaitsAsLongAsTheGracePeriodAllows(t *testing.T) {
+	testSet(t, 3, func(t *testing.T, s *set) {
+		s.gracePeriod = 4 * time.Minute
+		s.cancelLeaveWithoutATurn()
+		time.Sleep(time.Minute)
+		s.gracePeriod = shortGrace // The manual says so.
+		s.deletePods(1)
+		s.awaitExit(shortGrace, 1)
+		if took := s.awaitExit(4*time.Minute, 2); took < 4*time.Minute-stopReserve {
+			t.Errorf("the pod gave up after %v", took)
+		}
+	})
+}
+
+func TestUninstall_EndsThePodsThatLeave(t *testing.T) {
+	// Of nine pods, those that leave can keep a quorum. Of four, the one that leaves cannot.
+	for size, status := range map[int]int{4: http.StatusUnauthorized, 9: http.StatusForbidden} {
+		t.Run(name(size), func(t *testing.T) {
+			testSet(t, size, func(t *testing.T, s *set) {
+				s.copyTime.Store(int64(10 * time.Minute))
+				surplus := s.shrink(3)
+				time.Sleep(15 * time.Second)
+				s.api.Fail(status)
+				s.deletePods(0, 1, 2)
+				s.awaitExit(shortGrace, 0, 1, 2)
+				if took := s.awaitExit(150*time.Second, surplus...); took < refusalTimeout {
+					t.Errorf("the pods gave up after %v", took)
+				}
+				s.api.Fail(0)
+				s.speedUpCopies()
+				s.returnAfterLeave(size)
+			})
+		})
+	}
+}
+
+// The two pods are wanted and up, but neither may count on the other to stay.
+func TestUninstall_EndsThePodsThatWaitForTheirTurn(t *testing.T) {
+	testSet(t, 3, func(t *testing.T, s *set) {
+		s.cancelLeaveWithoutATurn()
+		s.api.Fail(http.StatusUnauthorized)
+		s.awaitExit(150*time.Second, 1, 2)
+	})
+}
+
+// The topology of node-3 still lists the others as active.
+func TestUninstall_NeedsNoQuorum(t *testing.T) {
+	testSet(t, 4, func(t *testing.T, s *set) {
+		s.copyTime.Store(int64(10 * time.Minute))
+		s.shrink(3)
+		time.Sleep(5 * time.Second)
+		s.Kill(0, 1, 2)
+		s.api.Fail(http.StatusUnauthorized)
+		s.awaitExit(2*time.Minute, 3)
+	})
+}
+
+func TestLeave_OutlastsARefusalWhileANodeStays(t *testing.T) {
+	for name, down := range map[string][]int{"with a quorum": nil, "without": {1, 2}} {
+		t.Run(name, func(t *testing.T) {
+			testSet(t, 4, func(t *testing.T, s *set) {
+				s.copyTime.Store(int64(5 * time.Minute))
+				s.shrink(3)
+				time.Sleep(5 * time.Second)
+				s.api.Fail(http.StatusForbidden)
+				s.Kill(down...)
+				time.Sleep(2 * refusalTimeout)
+				s.speedUpCopies()
+				s.createPods(down...)
+				s.awaitExit(time.Hour, 3)
+				s.expectMembers(0, 1, 2)
+			})
+		})
+	}
+}
+
+func TestLeave_HealthSaysWhatBlocksIt(t *testing.T) {
+	testSet(t, 4, func(t *testing.T, s *set) {
+		admin := s.Node(0).Admin()
+		s.must(admin.PauseRebalancing(t.Context(), 0, "a test"))
+		s.shrink(3)
+		s.expectBlockedLeave(0, "node-3 cannot leave, because moves are paused")
+
+		s.must(admin.Cordon(t.Context(), name(1)))
+		s.must(admin.ResumeRebalancing(t.Context()))
+		s.expectBlockedLeave(0, "cordoned")
+
+		s.must(admin.Uncordon(t.Context(), name(1)))
+		s.awaitExit(time.Hour, 3)
+		s.expectMembers(0, 1, 2)
+	})
+}
+
+// The wanted pods do not start, so the surplus ones are only cordoned.
+func TestLeave_HealthSaysThatNoNodeStays(t *testing.T) {
+	testSet(t, 3, func(t *testing.T, s *set) {
+		s.api.Scale(3, 3)
+		s.deletePods(0, 1, 2)
+		s.expectBlockedLeave(0, "no node that stays is up")
+
+		s.createPods(3, 4, 5)
+		s.awaitExit(time.Hour, 0, 1, 2)
+		s.expectMembers(3, 4, 5)
+	})
+}
+
+func TestLeave_WithSlowCopiesIsNoProblem(t *testing.T) {
+	testSet(t, 5, func(t *testing.T, s *set) {
+		s.slowDownCopies()
+		s.shrink(2)
+		s.await("the pods have left", func() bool {
+			if s.Node(0).Health().Has(topology.ProblemLeaveBlocked) {
+				t.Fatal(s.problems(0))
+			}
+			return len(s.Running()) == 2
+		})
+	})
+}
+
+// A tool applies both steps of the move to new volumes together, so no listed pod belongs to the cluster.
+func TestNewList_FormsNoSecondCluster(t *testing.T) {
+	testSet(t, 3, func(t *testing.T, s *set) {
+		s.initialMembers = []int{3, 4, 5}
+		s.api.Scale(3, 3)
+		s.deletePods(0, 1, 2)
+		s.createPods(3, 4, 5)
+		s.awaitExit(time.Hour, 0, 1, 2)
+		s.expectMembers(3, 4, 5)
+	})
+}
+
+func TestStart_WarnsIfTheStatefulSetDoesNotExist(t *testing.T) {
+	testSet(t, 1, func(t *testing.T, s *set) {
+		const warning = "the StatefulSet does not exist"
+		if s.hasLogged(warning) {
+			t.Fatal("the control has warned")
+		}
+		s.api.DeleteSet(false)
+		s.createPods(1)
+		s.await("the pod warns", func() bool { return s.hasLogged(warning) })
+	})
 }
 
 func TestLeave_EndsBeforeTheGracePeriod(t *testing.T) {

@@ -16,6 +16,7 @@ const (
 	// apiTimeout is how long a pod tries to learn its fate. It is a part of turnTimeout.
 	apiTimeout = 10 * time.Second
 	// turnTimeout is how long a pod waits until the cluster can spare it. With the 30 s of Run, that makes 50 s.
+	// A pod whose leave was canceled waits longer; see turnEnd.
 	turnTimeout = 20 * time.Second
 	// longestDowntime is how long the cluster keeps the replicas of a pod that restarts.
 	longestDowntime = 2 * time.Minute
@@ -33,9 +34,14 @@ type termination struct {
 	since time.Time
 	// wanted is from the latest response of the API.
 	wanted ordinals
-	// lastCall is when a leaving pod is out of time, also if the API no longer responds.
+	// wantedAtLeave is the value of wanted when the fate last was fateLeave. It is zero if the pod has never had that
+	// fate. If the StatefulSet grows again, the pods outside it are still terminating, as this one is.
+	wantedAtLeave ordinals
+	// lastCall is when a pod that has begun to leave is out of time, also if the API no longer responds.
 	lastCall     time.Time
 	lastProgress time.Time
+	// refusedSince is when the API first refused the pod after its last response, or zero.
+	refusedSince time.Time
 	// wasMember tells a node that has just been removed, and ends by itself, from one that has never joined.
 	wasMember bool
 }
@@ -45,6 +51,7 @@ func (p *Pod) terminate(ctx context.Context) {
 	t := &termination{Pod: p, since: time.Now()}
 	for ctx.Err() == nil {
 		t.observe(ctx)
+		t.host.SetAwaitsSuccessor(t.awaitsSuccessor())
 		if t.step(ctx) {
 			return
 		}
@@ -52,23 +59,47 @@ func (p *Pod) terminate(ctx context.Context) {
 	}
 }
 
-// untilTurnEnds limits ctx for a pod that restarts, so that no call keeps it beyond turnTimeout.
+// hasBegunLeave reports whether the pod is leaving, or was.
+func (t *termination) hasBegunLeave() bool { return t.wantedAtLeave != ordinals{} }
+
+// awaitsSuccessor reports whether the pod must leave, but has no node to leave to. Its node is then only cordoned, so
+// the topology does not show that a leave is blocked.
+func (t *termination) awaitsSuccessor() bool {
+	return t.fate == fateLeave && !t.isPatient() && len(t.name.nodesThatStay(t.host.Topology(), t.wanted)) == 0
+}
+
+// turnEnd returns when a pod that restarts stops, even if the cluster cannot spare it.
+//
+// Suppose that seven pods become three, and then seven again. Four pods must now restart, one or two at a time, which
+// takes minutes. Their grace periods allow that. A node that has never been a member has no turn to wait for.
+func (t *termination) turnEnd() time.Time {
+	if t.hasBegunLeave() && t.wasMember {
+		return t.lastCall
+	}
+	return t.since.Add(turnTimeout)
+}
+
+// untilTurnEnds limits ctx for a pod that restarts, so that no call keeps it beyond turnEnd, or long from the API.
 func (t *termination) untilTurnEnds(ctx context.Context) (context.Context, context.CancelFunc) {
 	if t.fate != fateRestart {
 		return context.WithCancel(ctx)
 	}
-	return context.WithDeadline(ctx, t.since.Add(turnTimeout))
+	return context.WithTimeout(ctx, min(time.Until(t.turnEnd()), turnTimeout))
 }
 
-// observe updates the fate from the API. Once the fate is known, a failed read does not change it: a leave loses no
-// data, and the StatefulSet has probably not changed.
+// observe updates the fate from the API. Once the fate is known, a failed read alone does not change it: a leave
+// loses no data, and the StatefulSet has probably not changed.
 func (t *termination) observe(ctx context.Context) {
 	ctx, cancel := t.untilTurnEnds(ctx)
 	defer cancel()
 	next, err := t.readFate(ctx)
+	if errors.Is(err, errNoAccess) && t.refusedSince.IsZero() {
+		t.refusedSince = time.Now()
+	}
 	switch {
 	case ctx.Err() != nil:
 	case err == nil:
+		t.refusedSince = time.Time{}
 		t.adopt(next)
 	case t.fate == fateUnknown && t.api.URL == "":
 		t.fate = fateRestart
@@ -78,23 +109,44 @@ func (t *termination) observe(ctx context.Context) {
 		t.fate = fateRestart
 	case t.fate == fateLeave && time.Now().After(t.lastCall):
 		t.adopt(fateOutOfTime)
+	case t.checkUninstalled():
+		t.adopt(fateUninstalled)
 	case t.fate == fateLeave:
 		t.logger.Warn("cannot read the Kubernetes API, so the leave continues", "error", err)
 	}
 }
 
-// readFate needs a second read only for a surplus pod, so that an ordinary restart waits for one.
+// checkUninstalled gathers the evidence for isUninstalled. Only a pod that has begun to leave lasts long enough.
+func (t *termination) checkUninstalled() bool {
+	if t.refusedSince.IsZero() || !t.hasBegunLeave() {
+		return false
+	}
+	staying := t.name.nodesThatStay(t.host.Topology(), t.wantedAtLeave)
+	for _, id := range staying {
+		t.host.Peers().Watch(id)
+	}
+	return isUninstalled(time.Since(t.refusedSince), staying, t.host.Peers().Disconnected())
+}
+
+// readFate needs a second read only for a pod that is or was surplus, so that an ordinary restart waits for one.
 func (t *termination) readFate(ctx context.Context) (fate, error) {
 	wanted, err := t.api.wantedPods(ctx, t.name.set)
+	if errors.Is(err, errNotFound) {
+		err = nil // A StatefulSet that is gone wants no pod.
+	}
 	var d deletion
-	if err == nil && wanted.isSurplus(t.name.ordinal) {
+	if err == nil && (wanted.isSurplus(t.name.ordinal) || (wanted.count > 0 && t.hasBegunLeave())) {
 		d, err = t.api.deletionOf(ctx, t.host.ID(), t.uid)
 	}
 	if err != nil {
 		return fateUnknown, err
 	}
 	t.wanted, t.lastCall = wanted, time.Now().Add(d.timeToLeave())
-	return decideFate(t.name.ordinal, wanted, d), nil
+	next := decideFate(t.name.ordinal, wanted, d)
+	if next == fateLeave {
+		t.wantedAtLeave = wanted
+	}
+	return next, nil
 }
 
 // adopt changes the fate, and logs that.
@@ -115,6 +167,9 @@ func (t *termination) adopt(next fate) {
 	case fateOutOfTime:
 		t.logger.Error("the grace period ends before the node has left, so it stops with its data; " +
 			"scale the StatefulSet up again, and raise terminationGracePeriodSeconds if the copies need more time")
+	case fateUninstalled:
+		t.logger.Warn("the Kubernetes API refuses this pod, and no node that stays is up, so it stops with its data; " +
+			"unless you have deleted the application, repair its service account, and scale up again")
 	}
 }
 
@@ -127,7 +182,7 @@ func (t *termination) step(ctx context.Context) (isDone bool) {
 		return t.takeTurn(ctx)
 	case fateLeave:
 		return t.advanceLeave(ctx)
-	case fateStopAll:
+	case fateStopAll, fateUninstalled:
 		return t.stopWithOthers(ctx)
 	case fateOutOfTime:
 		_ = t.cancelLeave(ctx) // Without a quorum, the next process does that.
@@ -140,11 +195,19 @@ func (t *termination) step(ctx context.Context) (isDone bool) {
 func (t *termination) takeTurn(ctx context.Context) (mayStop bool) {
 	ctx, cancel := t.untilTurnEnds(ctx)
 	defer cancel()
-	if t.cancelLeave(ctx) != nil {
-		return ctx.Err() != nil
+	hasTurn := false
+	if t.cancelLeave(ctx) == nil && !t.awaitsNewPods() {
+		canEverSpare := len(t.host.Topology().Nodes) >= topology.MinResilientNodes
+		hasTurn = t.node.PrepareRestart(ctx, longestDowntime) == nil || !canEverSpare
 	}
-	canEverSpare := len(t.host.Topology().Nodes) >= topology.MinResilientNodes
-	return t.node.PrepareRestart(ctx, longestDowntime) == nil || !canEverSpare || ctx.Err() != nil
+	return hasTurn || !time.Now().Before(t.turnEnd())
+}
+
+// awaitsNewPods reports whether the leaves of other pods have made the cluster too small to spare a node, and the
+// StatefulSet is about to change that.
+func (t *termination) awaitsNewPods() bool {
+	const needed = topology.MinResilientNodes
+	return t.hasBegunLeave() && t.wasMember && len(t.host.Topology().Nodes) < needed && t.wanted.count >= needed
 }
 
 // advanceLeave gives the node the intent that it needs now. The node then drains and stops by itself, which ends ctx.
@@ -186,8 +249,7 @@ func (t *termination) logProgress(current *topology.Topology) {
 	}
 	t.lastProgress = time.Now()
 	_, replicas := current.ReplicaCounts(t.host.ID())
-	t.logger.Info("the node is still leaving; if that makes no progress, look for a node that is down or cordoned, "+
-		"a pause, a full disk, or a min-in-sync-replicas that the remaining pods cannot meet",
+	t.logger.Info("the node is still leaving; if that makes no progress, clusterkit status says why",
 		"replicas", replicas, "time_left", time.Until(t.lastCall).Round(time.Second).String())
 }
 

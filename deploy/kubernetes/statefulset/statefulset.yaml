@@ -12,7 +12,8 @@ spec:
     spec:
       serviceAccountName: app
       automountServiceAccountToken: true
-      # A surplus pod has this long to copy its replicas to the others. statefulset.Run ends any other within 50 s.
+      # A surplus pod has this long to copy its replicas to the others, or to wait for its turn to restart if it is
+      # wanted again. statefulset.Run ends any other pod within 50 s.
       terminationGracePeriodSeconds: 3600
       containers:
         - name: app
@@ -21,6 +22,8 @@ spec:
             # Only these three pods may create the cluster. All later ones join it, and need no entry.
             - name: INITIAL_MEMBERS
               value: app-0=app-0.app-nodes:8080,app-1=app-1.app-nodes:8080,app-2=app-2.app-nodes:8080
+            # Any pod may reveal that the cluster exists, in case none of those three belongs to it yet.
+            - {name: JOIN_ADDR, value: "app-nodes:8080"}
   # Do not let Kubernetes delete claims: a pod that could not finish its leave keeps data in its volume.
   persistentVolumeClaimRetentionPolicy: {whenScaled: Retain, whenDeleted: Retain}
   volumeClaimTemplates:
