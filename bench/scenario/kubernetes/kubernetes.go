@@ -31,7 +31,7 @@ var Command = command.Command{
 	Summary: "test deploy/kubernetes on a real control plane (needs root and Docker; use make kubernetes)",
 	Setup: func(flags command.Flags) command.Run {
 		keep := flags.Bool("keep", false, "leave Kubernetes running until Ctrl-C")
-		only := flags.String("only", "", "run one test: deployment, statefulset or scaling (default: all)")
+		only := flags.String("only", "", "run one test: deployment, statefulset, scaling or uninstall (default: all)")
 		isPause := flags.Bool("pause", false, "run as the sandbox process of a pod; lab.sh uses this")
 		return func(ctx context.Context, env *command.Env) error {
 			if *isPause {
@@ -42,11 +42,11 @@ var Command = command.Command{
 				env.Report.Note("Kubernetes was not tested: %v", err)
 				return nil
 			}
-			kinds := slices.DeleteFunc([]kind{deployment, statefulSet, scaling}, func(k kind) bool {
+			kinds := slices.DeleteFunc([]kind{deployment, statefulSet, scaling, uninstall}, func(k kind) bool {
 				return *only != "" && k.name != *only
 			})
 			if len(kinds) == 0 {
-				return fmt.Errorf("there is no test %q: use deployment, statefulset or scaling", *only)
+				return fmt.Errorf("there is no test %q: use deployment, statefulset, scaling or uninstall", *only)
 			}
 			return run(ctx, env, kinds, *keep)
 		}

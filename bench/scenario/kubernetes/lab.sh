@@ -154,8 +154,9 @@ prepare() {
 	for _ in {1..120}; do kubectl get node/node-a serviceaccount/default >/dev/null 2>&1 && break; sleep 0.5; done
 	overlay statefulset statefulset stateful-1
 	overlay scaling statefulset slow-copies
+	overlay uninstall statefulset stateful-1
 	overlay deployment deployment stateless-1
-	for i in {1..20}; do # Kubernetes does not reuse the volume of a deleted claim.
+	for i in {1..25}; do # Kubernetes does not reuse the volume of a deleted claim.
 		mkdir "volumes/$i" # Root owns it, like a new disk.
 		kubectl create -f - <<-YAML
 			apiVersion: v1

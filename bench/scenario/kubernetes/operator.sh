@@ -50,6 +50,12 @@ await_log() {
 	echo "$1 has not logged '$2'" && exit 1
 }
 
+# await_status POD PATTERN waits for a line in the status that a pod reports.
+await_status() {
+	for _ in {1..30}; do [[ $(operate "$1" status) =~ $2 ]] && return; sleep 1; done
+	echo "the status of $1 lacks '$2'" && exit 1
+}
+
 # without_api COMMAND… runs a command while all packets from the pods to the API are lost.
 without_api() {
 	iptables -I INPUT -i k8s0 -p tcp --dport 6443 -j DROP

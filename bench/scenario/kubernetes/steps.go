@@ -88,7 +88,7 @@ var scaling = kind{
 		{name: "1 to 3", pods: 3, commands: "scale 3"},
 		{name: "3 to 0 and back", pods: 3, isOutage: true, commands: "stop_all statefulset; scale 3"},
 		{name: "3 to 9, on the volumes of nodes that left", pods: 9, commands: "scale 9"},
-		{name: "grow while pods leave", pods: 9, isOutage: true, commands: `
+		{name: "grow while pods leave", pods: 9, commands: `
 			scale 3
 			for pod in app-{3..8}; do await_log $pod "so the node leaves"; done
 			sleep 10 # Some copies end, and most remain.
@@ -104,6 +104,31 @@ var scaling = kind{
 			expect "the status" "$(operate app-0 status)" "scale up again"
 			scale 9`},
 		{name: "9 to 1", pods: 1, commands: "scale 1"},
+	},
+}
+
+// uninstall deletes the service account while pods leave, so that they cannot read that the StatefulSet is gone too.
+// A pause makes their leave last. The volumes remain, so the application then returns with its data.
+var uninstall = kind{
+	name: "uninstall", hasData: true, zone: "zone-a",
+	deploy: "kubectl label node node-a topology.kubernetes.io/zone=zone-a --overwrite; kubectl apply -k uninstall",
+	steps: []step{
+		{name: "3 to 5", pods: 5, commands: "scale 5"},
+		{name: "delete everything while pods leave, and apply it again", pods: 5, isOutage: true, commands: `
+			operate app-0 pause
+			scale 3
+			for pod in app-3 app-4; do await_log $pod "so the node leaves"; done
+			await_status app-0 "cannot leave, because moves are paused"
+			logs=$(
+				for pod in app-3 app-4; do timeout 200 kubectl logs -f $pod & done
+				kubectl delete -k uninstall
+				kubectl wait pods -l app=app --for=delete --timeout=3m
+			)
+			expect "the pods" "$(pods {.metadata.name})" "^$"
+			expect "the logs" "$logs" "no node that stays is up, so it stops with its data"
+			kubectl apply -k uninstall; scale 5
+			kubectl rollout status statefulset/app --timeout=4m
+			operate app-0 resume`},
 	},
 }
 
