@@ -221,16 +221,17 @@ func (j *Joiner) isFirstInitialMember() bool {
 func (j *Joiner) joinListedOrRevealedCluster(ctx context.Context) (Target, error) {
 	asking, cancel := context.WithTimeout(ctx, joinRequestTimeout)
 	defer cancel()
-	responses := make(chan []joinResponse, 1)
-	go func() { responses <- j.queryAll(asking, j.expandAddrs(asking, j.config.JoinAddrs), j.isJoinable) }()
+	var responses []joinResponse
+	var requests sync.WaitGroup
+	requests.Go(func() { responses = j.queryAll(asking, j.expandAddrs(asking, j.config.JoinAddrs), j.isJoinable) })
 	target, err := j.joinInitialMembers(ctx, j.config.BootstrapMembers)
-	if errors.Is(err, ErrRefused) || (err == nil && !target.Bootstrap) {
+	listHasCluster := errors.Is(err, ErrRefused) || (err == nil && !target.Bootstrap)
+	if listHasCluster {
 		cancel()
-		<-responses
-		return target, err
 	}
+	requests.Wait()
 	isMember := func(r joinResponse) bool { return r.info.ClusterID != "" && j.checkPeer(r) == nil }
-	if slices.ContainsFunc(<-responses, isMember) {
+	if !listHasCluster && slices.ContainsFunc(responses, isMember) {
 		return j.join(ctx, j.config.JoinAddrs...)
 	}
 	return target, cmp.Or(err, ctx.Err())
