@@ -13,11 +13,11 @@ import (
 	"net/netip"
 	"strings"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/skshohagmiah/clusterkit/internal/config"
 	"github.com/skshohagmiah/clusterkit/internal/node/listen"
+	"github.com/skshohagmiah/clusterkit/internal/testutil/bubble"
 	"github.com/skshohagmiah/clusterkit/internal/testutil/fuzz"
 	"github.com/skshohagmiah/clusterkit/internal/topology"
 	"github.com/skshohagmiah/clusterkit/internal/version"
@@ -119,7 +119,7 @@ func TestInitialMembers_JoinAddrRevealsAClusterButNeedNotRespond(t *testing.T) {
 		"no such name":              {lookup: refuses, want: bootstraps},
 		"a lookup that hangs":       {lookup: hangs, want: bootstraps, within: joinRequestTimeout},
 	} {
-		synctest.Test(t, func(t *testing.T) {
+		bubble.Test(t, func(t *testing.T) {
 			j := newTestJoiner(t, config.Options{
 				NodeID: "a", InitialMembers: []string{"a=127.0.0.1:80", "b=127.0.0.2:80"}, JoinAddr: "nodes:80",
 				RaftAddr: "127.0.0.1:0", Config: &topology.Config{ClusterName: "default"},
