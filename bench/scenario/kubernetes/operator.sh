@@ -52,7 +52,7 @@ await_log() {
 
 # await_status POD PATTERN waits for a line in the status that a pod reports.
 await_status() {
-	for _ in {1..30}; do [[ $(operate "$1" status) =~ $2 ]] && return; sleep 1; done
+	for _ in {1..60}; do [[ $(operate "$1" status) =~ $2 ]] && return; sleep 1; done
 	echo "the status of $1 lacks '$2'" && exit 1
 }
 

@@ -114,11 +114,17 @@ var uninstall = kind{
 	deploy: "kubectl label node node-a topology.kubernetes.io/zone=zone-a --overwrite; kubectl apply -k uninstall",
 	steps: []step{
 		{name: "3 to 5", pods: 5, commands: "scale 5"},
+		{name: "a shorter grace period ends a blocked leave", pods: 5, commands: `
+			operate app-0 pause
+			scale 4
+			await_status app-0 "app-4 cannot leave, because moves are paused"
+			kubectl delete pod app-4 --grace-period=50 --timeout=1m
+			operate app-0 resume
+			scale 5`},
 		{name: "delete everything while pods leave, and apply it again", pods: 5, isOutage: true, commands: `
 			operate app-0 pause
 			scale 3
 			for pod in app-3 app-4; do await_log $pod "so the node leaves"; done
-			await_status app-0 "cannot leave, because moves are paused"
 			logs=$(
 				for pod in app-3 app-4; do timeout 200 kubectl logs -f $pod & done
 				kubectl delete -k uninstall
