@@ -286,7 +286,7 @@ func TestCanceledLeave_PodsTakeTurns(t *testing.T) {
 			surplus := s.shrink(3)
 			time.Sleep(15 * time.Second)
 			s.api.Scale(0, 7)
-			s.speedUpCopies()
+			time.AfterFunc(shortGrace, s.speedUpCopies) // Any sooner, a stop could copy what the cluster cannot spare.
 			s.replaceAsTheyExit(40*time.Second, surplus...)
 		})
 		s.expectMembers(span(0, 7)...)
