@@ -196,7 +196,7 @@ func TestServe_DoesNotChargeTheRequestsInAHandler(t *testing.T) {
 				count := p.budget()/(4*(3000*32-8<<10)) + 5 // They would not fit if their headers stayed charged.
 				conns := c.flood(p, count, func(conn net.Conn) error {
 					defer synctest.Wait()
-					header := "POST / HTTP/1.1\r\nHost: localhost\r\nContent-Length: 1\r\n" + manyLines + "\r\n"
+					header := "POST /upload HTTP/1.1\r\nHost: localhost\r\nContent-Length: 1\r\n" + manyLines + "\r\n"
 					return sending(header)(secure(conn))
 				})
 				if open := c.countOpen(conns); open != count {
