@@ -8,8 +8,9 @@ import (
 	"runtime"
 	"strings"
 	"testing"
-	"testing/synctest"
 	"time"
+
+	"github.com/skshohagmiah/clusterkit/internal/testutil/bubble"
 )
 
 func TestWatchFiles_ReportsOnlyALostFile(t *testing.T) {
@@ -36,7 +37,7 @@ func TestWatchFiles_ReportsOnlyALostFile(t *testing.T) {
 	}
 	for name, tc := range tests {
 		t.Run(name, func(t *testing.T) {
-			synctest.Test(t, func(t *testing.T) {
+			bubble.Test(t, func(t *testing.T) {
 				t.Chdir(t.TempDir())
 				dir, _ := filepath.Abs("data")
 				err := errors.Join(os.Mkdir(dir, 0o700), replace("data/held"), replace("data/rewritten"))

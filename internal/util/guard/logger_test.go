@@ -10,6 +10,8 @@ import (
 	"testing"
 	"testing/synctest"
 	"time"
+
+	"github.com/skshohagmiah/clusterkit/internal/testutil/bubble"
 )
 
 // pipe is the destination of a log. It takes delay for each line, once its reader has resumed.
@@ -40,7 +42,7 @@ func timeOf(f func()) time.Duration {
 }
 
 func TestLogger_HasWrittenARecordWhenItReturns(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		logger, _, p := newStalledLog()
 		p.delay = 9 * time.Millisecond
 		close(p.resumed)
@@ -53,7 +55,7 @@ func TestLogger_HasWrittenARecordWhenItReturns(t *testing.T) {
 }
 
 func TestLogger_StallDelaysOneCallerAndDropsTheExcess(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		logger, queue, p := newStalledLog()
 		const kept, excess = 1 + maxQueuedRecords, 7 // The handler has one record.
 		var want []string
@@ -81,7 +83,7 @@ func TestLogger_StallDelaysOneCallerAndDropsTheExcess(t *testing.T) {
 }
 
 func TestLogger_KeepsTheValuesOfAQueuedRecord(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		logger, queue, p := newStalledLog()
 		counts := map[string]int{"a": 1}
 		logger.Info("first")
@@ -96,7 +98,7 @@ func TestLogger_KeepsTheValuesOfAQueuedRecord(t *testing.T) {
 }
 
 func TestQueue_AllFlushesTogetherWaitAtMostASecond(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		logger, queue, p := newStalledLog()
 		took := timeOf(func() {
 			for _, message := range []string{"first", "second", "third"} {
@@ -141,7 +143,7 @@ func TestLogger_SurvivesTheFaultsOfItsHandler(t *testing.T) {
 		"panic": func() { panic("on purpose") },
 		"pause": func() { time.Sleep(100 * time.Millisecond) },
 	} {
-		synctest.Test(t, func(t *testing.T) {
+		bubble.Test(t, func(t *testing.T) {
 			var messages []string
 			logger, queue := Logger(slog.New(faultyHandler{fault: fault, messages: &messages}))
 			took := timeOf(func() {

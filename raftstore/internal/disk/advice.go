@@ -41,6 +41,8 @@ func AdviceFor(failure any) string {
 }
 
 // hostErrors say nothing about the content of a file, and may end by themselves.
+//
+//nolint:forbidigo // Windows has other errors for these faults, which then get the conditional WipeAdvice.
 var hostErrors = []syscall.Errno{
 	syscall.EMFILE, syscall.ENFILE, syscall.ENOMEM, syscall.EACCES, syscall.EPERM, syscall.EROFS,
 }
