@@ -68,7 +68,8 @@ func (m *Mount) Admit(grace inflight.Grace, next http.Handler) http.Handler {
 		request := m.Requests.Begin(r.Context(), grace)
 		defer request.End()
 		if c, ok := r.Context().Value(connKey{}).(*conn); ok {
-			c.setHeader(0) // The request is now the program's own, which sets the limits for it.
+			// The program limits its own requests. After its handler, the server may still wait for the body.
+			defer c.resumeCharge(c.setHeader(0))
 		}
 		if r.Header[keyed.AttemptHeader] != nil {
 			m.hasRoutingClients.Store(true)
@@ -305,6 +306,7 @@ type conn struct {
 	net.Conn
 	isPartial atomic.Bool
 	inHeader  atomic.Bool  // the server is waiting for the end of a request's header
+	isActive  atomic.Bool  // it has that header, and the connection is not hijacked
 	header    atomic.Int64 // the bytes of that header, with lineBytes more for each line
 }
 
@@ -312,9 +314,10 @@ type conn struct {
 const lineBytes = 32
 
 // ConnState is for an HTTP/1 server on a [Listener]. It charges a header's bytes beyond connlimit.FreeBytes to the
-// connection, until the request has ended or has reached [Mount.Admit]. It does not charge a body.
+// connection until the request has ended, except while a handler of [Mount.Admit] runs. It does not charge a body.
 func ConnState(accepted net.Conn, state http.ConnState) {
 	c := accepted.(*conn)
+	c.isActive.Store(state == http.StateActive)
 	c.inHeader.Store(state == http.StateNew || state == http.StateIdle)
 	if c.inHeader.Load() {
 		c.setHeader(0)
@@ -331,9 +334,18 @@ func (c *conn) Read(b []byte) (int, error) {
 	return n, err
 }
 
-func (c *conn) setHeader(size int) {
-	growth := max(size, connlimit.FreeBytes) - max(int(c.header.Swap(int64(size))), connlimit.FreeBytes)
+// setHeader changes the size of the header that the connection is charged for, and returns the previous one.
+func (c *conn) setHeader(size int) int {
+	previous := int(c.header.Swap(int64(size)))
+	growth := max(size, connlimit.FreeBytes) - max(previous, connlimit.FreeBytes)
 	connlimit.Of(c).Charge(connlimit.MemoryPerByte * growth)
+	return previous
+}
+
+func (c *conn) resumeCharge(size int) {
+	if c.isActive.Load() {
+		c.setHeader(size)
+	}
 }
 
 // NetConn returns the wrapped connection.

@@ -122,6 +122,15 @@ var stages = []struct {
 		testedBy: []string{"internal/systemtest TestServe_DoesNotChargeTheRequestsInAHandler"},
 	},
 	{
+		name: "body that the program's handler has not read", ports: []port{programPort, mountPort},
+		bound: "the header is charged again; net/http discards at most 256 KiB",
+		enter: func(conn net.Conn) error {
+			header := "PUT /upload HTTP/1.1\r\nHost: localhost\r\nContent-Length: 1\r\n" + manyLines + "\r\n"
+			return sending(header)(secure(conn))
+		},
+		charge: 4 * (3000*32 - 8<<10),
+	},
+	{
 		name: "HTTP/2", ports: []port{programPort},
 		bound: "off unless the program asks for it; then its MaxHeaderBytes times its MaxConcurrentStreams",
 		testedBy: []string{
@@ -305,13 +314,17 @@ func TestHandshakeFlood_SparesProbesAndNodes(t *testing.T) {
 
 func (p port) budget() int { return connlimit.WithinFileLimit(p.conns) * (16 << 10) }
 
-// exposedCluster has a secret. Node 0 also has a mounted handler and a server of its own, which count a body's bytes.
+// exposedCluster has a secret. Node 0 also has a mounted handler and a server of its own, which count a body's bytes,
+// except that of a PUT.
 type exposedCluster struct{ ownerCluster }
 
 var exposedSecret = secret.Encode([secret.RandomBytes]byte{})
 
 func newExposedCluster(t *testing.T, nodes int) exposedCluster {
 	handler := http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		if r.Method == http.MethodPut {
+			return
+		}
 		n, _ := io.Copy(io.Discard, r.Body)
 		fmt.Fprint(w, n)
 	})
