@@ -63,10 +63,10 @@ func possibleCredentials(arg string) []string {
 	return found
 }
 
-// hideCredentials returns a writer that replaces the possible credentials in args, including that of CLUSTERKIT_TOKEN.
-// It finds a word only within one Write.
+// hideCredentials returns a writer that replaces the possible credentials in args and in CLUSTERKIT_ADDR, including
+// that of CLUSTERKIT_TOKEN. It finds a word only within one Write.
 func hideCredentials(w io.Writer, args []string) io.Writer {
-	line := strings.Join(args, " ")
+	line := strings.Join(args, " ") + " " + os.Getenv("CLUSTERKIT_ADDR")
 	words := possibleCredentials(line)
 	if token := os.Getenv("CLUSTERKIT_TOKEN"); len(token) >= minHiddenChars && strings.Contains(line, token) {
 		words = append(words, token)

@@ -93,6 +93,14 @@ func TestRun_HidesATokenOfAnyForm(t *testing.T) {
 	}
 }
 
+func TestRun_HidesASecretInTheAddressVariable(t *testing.T) {
+	misplaced := testSecret()
+	t.Setenv("CLUSTERKIT_ADDR", misplaced)
+	if _, out, stderr := runCLI(t.Context(), "status"); stderr == "" || revealsPartOf(out+stderr, misplaced) {
+		t.Errorf("output %q", out+stderr)
+	}
+}
+
 func TestRun_QuotesOrdinaryMistakes(t *testing.T) {
 	t.Parallel()
 	for _, args := range [][]string{
