@@ -171,7 +171,7 @@ type Options struct {
 	// clusterkit_node with prometheus.WrapRegistererWith. Default: none.
 	Registerer prometheus.Registerer
 	// TracerProvider turns on OpenTelemetry tracing for the tables of package replica. An exporter that blocks
-	// delays only the calls that are made on this node. Default: no tracing, even if the program has set a
+	// delays a call by 10 ms, and then loses spans. Default: no tracing, even if the program has set a
 	// global provider.
 	TracerProvider trace.TracerProvider
 	// Network replaces the operating system's network, for tests and simulations.

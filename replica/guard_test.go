@@ -154,6 +154,7 @@ func TestApplicationStalls_DelayNoRequest(t *testing.T) {
 	var resumed chan struct{}
 	var notify func(replication.Notice)
 	var losses atomic.Int64
+	var local *Table[int]
 	config := apiConfig{
 		adjust: func(o *clusterkit.Options) {
 			if resumed == nil {
@@ -167,8 +168,8 @@ func TestApplicationStalls_DelayNoRequest(t *testing.T) {
 				<-resumed
 				losses.Add(1)
 			}
-			jobs := New[int](node, "jobs", Options{PrimaryOnly: true, OnPossibleLoss: onLoss})
-			jobs.service.AdjustServer(func(config *server.Config) { notify = config.OnNotice })
+			local = New[int](node, "jobs", Options{PrimaryOnly: true, OnPossibleLoss: onLoss})
+			local.service.AdjustServer(func(config *server.Config) { notify = config.OnNotice })
 		},
 	}
 	runAPI(t, config, func(l *apiLab) {
@@ -178,7 +179,8 @@ func TestApplicationStalls_DelayNoRequest(t *testing.T) {
 		jobs, err := Dial[int](traced, "jobs", Options{PrimaryOnly: true})
 		must(l.T, err)
 		for i := range 20 {
-			if err := jobs.Set(l.ctx, fmt.Sprint(i), i); err != nil {
+			key := fmt.Sprint(i)
+			if err := errors.Join(jobs.Set(l.ctx, key, i), local.Delete(l.ctx, key)); err != nil {
 				l.T.Error(err)
 				break
 			}

@@ -130,8 +130,8 @@ func (n *Node) Stop() error {
 	select {
 	case <-n.done:
 	case <-deadline.C:
-		return fmt.Errorf("clusterkit: the node did not stop within %v: its disk may be hung; exit the process",
-			stopTimeout+copyWait)
+		return fmt.Errorf("clusterkit: the node did not stop within %v: its disk or a callback may be hung; "+
+			"exit the process", stopTimeout+copyWait)
 	}
 	if err := n.failure(); err != nil {
 		return err

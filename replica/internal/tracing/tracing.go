@@ -47,7 +47,7 @@ type Tracer struct {
 	tracer atomic.Pointer[guardedTracer]
 }
 
-// maxQueuedSpans limits the spans of requests and commits that wait for an exporter. It is four times the default
+// maxQueuedSpans limits the spans that wait for an exporter. It is four times the default
 // queue of OpenTelemetry's WithBatcher, because one commit can end thousands of requests.
 const maxQueuedSpans = 8192
 
@@ -58,7 +58,7 @@ func (t *Tracer) SetProvider(provider trace.TracerProvider) {
 	}
 }
 
-// Flush waits up to a second until the spans of requests and commits have ended. Call it when the node stops.
+// Flush waits up to a second until all spans have ended. Call it when the node stops.
 func (t *Tracer) Flush() {
 	if tracer := t.tracer.Load(); tracer != nil {
 		tracer.ends.Flush()
@@ -68,8 +68,7 @@ func (t *Tracer) Flush() {
 // guardedTracer recovers from the panics of a trace.Tracer.
 type guardedTracer struct {
 	trace.Tracer
-	// ends ends the spans of requests and commits. That may export them, and so block, on a goroutine that all
-	// requests share. The span of a call ends on the caller's goroutine instead.
+	// ends ends the spans. That may export them, and must not block a goroutine that serves requests or renews locks.
 	ends guard.Queue
 }
 
@@ -121,7 +120,10 @@ func spanContextOf(span trace.Span) (c trace.SpanContext) {
 }
 
 // CallSpan is the span of a call of the API. The zero value means that tracing is off.
-type CallSpan struct{ span trace.Span }
+type CallSpan struct {
+	tracer *guardedTracer
+	span   trace.Span
+}
 
 // StartCall starts the span of a call. The table may be "". The receiver may be nil.
 func (t *Tracer) StartCall(ctx context.Context, operation, table string) (context.Context, CallSpan) {
@@ -129,13 +131,13 @@ func (t *Tracer) StartCall(ctx context.Context, operation, table string) (contex
 		return ctx, CallSpan{}
 	}
 	ctx, span := t.tracer.Load().startOperation(ctx, trace.SpanKindClient, operation, table)
-	return ctx, CallSpan{span}
+	return ctx, CallSpan{t.tracer.Load(), span}
 }
 
 // End ends the span of a call that returns *err.
 func (c CallSpan) End(err *error) {
 	if c.span != nil {
-		endSpan(c.span, errorType(*err))
+		c.tracer.endInQueue(c.span, errorType(*err))
 	}
 }
 
