@@ -27,7 +27,7 @@ func (c fixedClock) Now() time.Duration { return time.Duration(c) }
 
 // leasedForAnHour returns Leases on the boot clock that hold a lease for registration 1.
 func leasedForAnHour() *Leases {
-	l := New(Config{Clock: BootClock(), Consensus: &testNode{cluster: new(testCluster)}})
+	l := New(Config{Clock: BootClock(), Consensus: &testNode{cluster: new(testCluster)}, Observer: noObserver{}})
 	now := l.config.Clock.Now()
 	l.validity.Store(newWindow(Lease{From: now, Until: now + time.Hour, Registration: 1}, l.config.Clock))
 	return l

@@ -90,7 +90,8 @@ func newTestClusterWithLease(t *testing.T, n, voters int, base time.Duration) *t
 			Self: node.id, Streams: node, Consensus: node, Topology: node, Clock: node, BaseDuration: base,
 			CanServe: func() bool { return !node.unhealthy.Load() },
 			Wake:     node.wake, Changed: node.noteChange, OnLeaderSilent: func() {},
-			Logger: slog.New(slog.DiscardHandler),
+			AuthorizePeer: func(net.Conn, ...string) error { return nil },
+			Observer:      noObserver{}, Logger: slog.New(slog.DiscardHandler),
 		})
 	}
 	return cluster
@@ -238,3 +239,15 @@ func (node *testNode) noteChange() {
 		node.changed()
 	}
 }
+
+// noObserver is an Observer that ignores every call.
+type noObserver struct{}
+
+func (noObserver) PingReceived(string)   {}
+func (noObserver) PingsStopped()         {}
+func (noObserver) Elected()              {}
+func (noObserver) LeaseRequested(string) {}
+func (noObserver) LeaseEnded(string)     {}
+func (noObserver) LeaseReleased()        {}
+
+func (noObserver) LeaseRenewed(_, _ time.Duration) {}

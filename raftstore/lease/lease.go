@@ -51,7 +51,6 @@ type Config struct {
 	Self    Incarnation
 	Streams Streams
 	// AuthorizePeer returns an error unless the remote end of conn is authenticated as one of the given nodes.
-	// By default every peer is trusted.
 	AuthorizePeer func(conn net.Conn, uuids ...string) error
 	Consensus     Consensus
 	Topology      Topology
@@ -73,7 +72,7 @@ type Config struct {
 	// Changed is called when this node's lease begins or ends, and when its running work must end. On the leader it is
 	// also called when another node's lease ends or State.Slow changes. It is called without locks and must not block.
 	Changed func()
-	// Observer learns of contacts and timeouts. By default there is none.
+	// Observer learns of contacts and timeouts.
 	Observer Observer
 	Logger   *slog.Logger
 }
@@ -122,12 +121,6 @@ func New(c Config) *Leases {
 	voters := c.Consensus.Voters() // read before the clock, so that the set is at least as old as votersSince
 	now := c.Clock.Now()
 	c.BaseDuration = max(cmp.Or(c.BaseDuration, DefaultDuration), shortestLease(tickOf(c.Clock)))
-	if c.AuthorizePeer == nil {
-		c.AuthorizePeer = func(net.Conn, ...string) error { return nil }
-	}
-	if c.Observer == nil {
-		c.Observer = noObserver{}
-	}
 	return &Leases{
 		config: c, record: newVoterRecord(now), duration: c.BaseDuration, lastPing: now,
 		voters: voters, votersSince: now, lastTimely: now,

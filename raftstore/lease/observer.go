@@ -22,18 +22,6 @@ type Observer interface {
 	LeaseReleased()
 }
 
-// noObserver is the default of Config.Observer.
-type noObserver struct{}
-
-func (noObserver) PingReceived(string)   {}
-func (noObserver) PingsStopped()         {}
-func (noObserver) Elected()              {}
-func (noObserver) LeaseRequested(string) {}
-func (noObserver) LeaseEnded(string)     {}
-func (noObserver) LeaseReleased()        {}
-
-func (noObserver) LeaseRenewed(_, _ time.Duration) {}
-
 // observePing reports a ping of the given term. A ping does not name its sender, so Raft must confirm that the term
 // is current before and after it names the leader.
 func (l *Leases) observePing(term uint64) {
