@@ -6,6 +6,8 @@ import (
 	"net/http"
 	"strings"
 	"time"
+
+	"github.com/skshohagmiah/clusterkit/internal/transport/netutil"
 )
 
 // The server on the cluster port trusts each request on a node's connection, but a client's bytes travel on that
@@ -48,15 +50,8 @@ const lingerTimeout = 500 * time.Millisecond
 //
 // After closeAfterResponse, the server calls CloseWrite and then sleeps for 500 ms, so that a reset cannot discard the
 // response. A client with 1,000 refused upgrades per second would thus hold 500 connections beyond its share.
-type lingerListener struct{ net.Listener }
-
-// Accept implements net.Listener.
-func (l lingerListener) Accept() (net.Conn, error) {
-	conn, err := l.Listener.Accept()
-	if err != nil {
-		return nil, err
-	}
-	return lingerConn{conn}, nil
+func lingerListener(l net.Listener) net.Listener {
+	return netutil.WrapListener(l, func(conn net.Conn) net.Conn { return lingerConn{conn} })
 }
 
 type lingerConn struct{ net.Conn }

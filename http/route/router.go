@@ -103,7 +103,7 @@ func (r *Router) Routes() []*Route {
 // The listener must yield only connections from authenticated nodes.
 func (r *Router) Serve(l net.Listener) {
 	context.AfterFunc(r.lifetime, func() { _ = r.server.Close() })
-	_ = r.server.Serve(lingerListener{l}) // The cluster port reports why it has closed.
+	_ = r.server.Serve(lingerListener(l)) // The cluster port reports why it has closed.
 }
 
 // serveForwarded serves a request from another node.

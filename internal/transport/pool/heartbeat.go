@@ -6,6 +6,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/skshohagmiah/clusterkit/internal/transport/netutil"
 	"github.com/skshohagmiah/clusterkit/internal/util/tasks"
 	"github.com/skshohagmiah/clusterkit/internal/util/wakeup"
 )
@@ -160,23 +161,13 @@ func (c *Callers) echo(nodeID string, heartbeat net.Conn) {
 
 // Supervise returns a listener whose connections close when the heartbeats of their node stop. The connections of l
 // must come from Pool.Dial, and have a method NodeID that returns the ID of the dialer.
-func (c *Callers) Supervise(l net.Listener) net.Listener { return supervisedListener{l, c} }
+func (c *Callers) Supervise(l net.Listener) net.Listener {
+	return netutil.WrapListener(l, func(raw net.Conn) net.Conn {
+		return newConn(c.hear(raw.(nodeConn).NodeID()), raw, func() {})
+	})
+}
 
 type nodeConn interface{ NodeID() string }
-
-type supervisedListener struct {
-	net.Listener
-	callers *Callers
-}
-
-// Accept implements net.Listener.
-func (l supervisedListener) Accept() (net.Conn, error) {
-	raw, err := l.Listener.Accept()
-	if err != nil {
-		return nil, err
-	}
-	return newConn(l.callers.hear(raw.(nodeConn).NodeID()), raw, func() {}), nil
-}
 
 // hear notes that a node is alive, and returns its session.
 func (c *Callers) hear(nodeID string) context.Context {
