@@ -11,6 +11,8 @@ import (
 	"net/netip"
 	"sync"
 	"time"
+
+	"github.com/skshohagmiah/clusterkit/internal/util/tasks"
 )
 
 const (
@@ -34,14 +36,12 @@ func SystemLookup(ctx context.Context, host string) ([]netip.Addr, error) {
 // Resolver resolves and dials host names, and caches their addresses. The owner must call Close.
 // It is safe for concurrent use.
 type Resolver struct {
-	lookup Lookup
-	ctx    context.Context // canceled by Close
-	cancel context.CancelFunc
+	lookup  Lookup
+	lookups *tasks.Group
 
 	mu      sync.Mutex
 	cache   map[string][]netip.Addr // the result of the last successful lookup, by host
 	pending map[string]*pendingLookup
-	lookups sync.WaitGroup
 }
 
 // pendingLookup is a lookup in flight. All callers that need the same host share it.
@@ -54,18 +54,14 @@ type pendingLookup struct {
 
 // NewResolver returns a resolver with an empty cache that resolves hosts with lookup.
 func NewResolver(lookup Lookup) *Resolver {
-	r := &Resolver{lookup: lookup, cache: make(map[string][]netip.Addr), pending: make(map[string]*pendingLookup)}
-	r.ctx, r.cancel = context.WithCancel(context.Background())
-	return r
+	return &Resolver{
+		lookup: lookup, lookups: tasks.NewGroup(net.ErrClosed),
+		cache: make(map[string][]netip.Addr), pending: make(map[string]*pendingLookup),
+	}
 }
 
 // Close cancels all lookups and waits for them. Later lookups fail with net.ErrClosed.
-func (r *Resolver) Close() {
-	r.mu.Lock()
-	r.cancel() // under the lock, so that no lookup starts afterwards
-	r.mu.Unlock()
-	r.lookups.Wait()
-}
+func (r *Resolver) Close() { r.lookups.Close() }
 
 // Resolve returns the addresses of host, which may be an IP address. If the lookup fails or takes more
 // than 25 ms, Resolve returns the cached addresses and fresh is false. Without cached addresses, it waits
@@ -120,14 +116,8 @@ func (r *Resolver) startLookup(host string) (*pendingLookup, []netip.Addr) {
 		return lookup, cached
 	}
 	lookup := &pendingLookup{began: time.Now(), done: make(chan struct{})}
-	if r.ctx.Err() != nil {
-		lookup.err = net.ErrClosed
-		close(lookup.done)
-		return lookup, cached
-	}
-	r.pending[host] = lookup
-	r.lookups.Go(func() {
-		ctx, cancel := context.WithTimeout(r.ctx, lookupTimeout)
+	isStarted := r.lookups.Go(func() {
+		ctx, cancel := context.WithTimeout(r.lookups.Context(), lookupTimeout)
 		defer cancel()
 		addrs, err := r.lookup(ctx, host)
 		if err == nil && len(addrs) == 0 {
@@ -135,6 +125,12 @@ func (r *Resolver) startLookup(host string) (*pendingLookup, []netip.Addr) {
 		}
 		r.finishLookup(host, lookup, addrs, err)
 	})
+	if !isStarted {
+		lookup.err = r.lookups.Err()
+		close(lookup.done)
+		return lookup, cached
+	}
+	r.pending[host] = lookup
 	return lookup, cached
 }
 
