@@ -77,20 +77,20 @@ func (h *Handler) readRoutes() []Endpoint {
 	return []Endpoint{
 		Get("/cluster", PermRead, h.serveCluster, "version", "wait"),
 		Get("/partitions", PermRead, h.servePartitions, pageParams...),
-		Get("/partitions/stats", PermRead, h.servePartitionStats).Scanning(),
+		Get("/partitions/stats", PermRead, h.withTopology(h.servePartitionStats)).Scanning(),
 		Get("/partitions/key", PermRead, h.servePartitionForKey, "key", "table"),
 		Get("/nodes", PermRead, h.serveNodes, pageParams...),
 		Get("/nodes/{id}", PermRead, h.nodeEndpoint(h.describeNode)).Scanning(),
 		Get("/nodes/{id}/drain", PermRead, h.nodeEndpoint(drainProgress)).Scanning(),
 		Get("/nodes/{id}/safe-to-stop", PermRead, h.nodeEndpoint(h.safeToStop)).Scanning(),
-		Get("/settings", PermRead, h.serveSettings),
-		Get("/rebalance", PermRead, h.serveRebalance).Scanning(),
-		Get("/data", PermReadCustom, h.serveData, "key"),
+		Get("/settings", PermRead, h.withTopology(h.serveSettings)),
+		Get("/rebalance", PermRead, h.withTopology(h.serveRebalance)).Scanning(),
+		Get("/data", PermReadCustom, h.withTopology(h.serveData), "key"),
 		Get("/consensus/leader", PermRead, h.serveConsensusLeader),
 		Get("/consensus/stats", PermRead, h.serveConsensusStats),
 		Get("/join-info", PermNone, h.serveJoinInfo),
 		Get(tunnel.IdentityPath, PermNone, h.serveIdentity, "cluster", "node"),
-		Get("/status", PermRead, h.serveStatus).Scanning(),
+		Get("/status", PermRead, h.withTopology(h.serveStatus)).Scanning(),
 		Get("/health", PermNone, h.serveHealth, AnyQuery...),
 		Get("/health/detailed", PermRead, h.serveHealthDetailed).Scanning(),
 		Get("/ready", PermNone, h.serveReady, AnyQuery...),
@@ -323,6 +323,17 @@ func (h *Handler) BootstrappedTopology() (*topology.Topology, error) {
 		return nil, codeNotReady.errorf("this node has not learned the topology yet: %s", cause)
 	}
 	return t, nil
+}
+
+// withTopology returns an endpoint that calls serve with the result of BootstrappedTopology, or fails with its error.
+func (h *Handler) withTopology(serve func(http.ResponseWriter, *http.Request, *topology.Topology) error) ServeFunc {
+	return func(w http.ResponseWriter, r *http.Request) error {
+		t, err := h.BootstrappedTopology()
+		if err != nil {
+			return err
+		}
+		return serve(w, r, t)
+	}
 }
 
 // uptime returns the time since the node was created.

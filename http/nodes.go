@@ -28,17 +28,13 @@ type nodeStatusJSON struct {
 // nodeEndpoint returns an endpoint that responds with describe's result for the node named in the
 // path.
 func (h *Handler) nodeEndpoint(describe func(*topology.Topology, *topology.Node) any) ServeFunc {
-	return func(w http.ResponseWriter, r *http.Request) error {
-		t, err := h.BootstrappedTopology()
-		if err != nil {
-			return err
-		}
+	return h.withTopology(func(w http.ResponseWriter, r *http.Request, t *topology.Topology) error {
 		n := t.Node(r.PathValue("id"))
 		if n == nil {
 			return codeNotFound.errorf("node %s not found: GET /nodes lists all nodes", quoted(r.PathValue("id")))
 		}
 		return WriteOK(w, describe(t, n))
-	}
+	})
 }
 
 func (h *Handler) describeNode(t *topology.Topology, n *topology.Node) any {
@@ -73,11 +69,7 @@ func (h *Handler) safeToStop(_ *topology.Topology, n *topology.Node) any {
 func orEmpty[T any](list []T) []T { return append([]T{}, list...) }
 
 // serveSettings serves GET /settings: the cluster settings currently in effect.
-func (h *Handler) serveSettings(w http.ResponseWriter, _ *http.Request) error {
-	t, err := h.BootstrappedTopology()
-	if err != nil {
-		return err
-	}
+func (h *Handler) serveSettings(w http.ResponseWriter, _ *http.Request, t *topology.Topology) error {
 	return WriteOK(w, api.NewSettingsDocument(t.EffectiveSettings()))
 }
 
@@ -118,11 +110,7 @@ type replicaErrorJSON struct {
 	Problem   string `json:"problem,omitempty"`
 }
 
-func (h *Handler) serveRebalance(w http.ResponseWriter, r *http.Request) error {
-	t, err := h.BootstrappedTopology()
-	if err != nil {
-		return err
-	}
+func (h *Handler) serveRebalance(w http.ResponseWriter, r *http.Request, t *topology.Topology) error {
 	return WriteOK(w, h.describeRebalance(t).redactedFor(r))
 }
 
@@ -172,11 +160,7 @@ func (h *Handler) describeRebalance(t *topology.Topology) rebalanceJSON {
 
 // serveData serves GET /data. It returns the custom data value for the key parameter, or lists all
 // keys if the parameter is absent.
-func (h *Handler) serveData(w http.ResponseWriter, r *http.Request) error {
-	t, err := h.BootstrappedTopology()
-	if err != nil {
-		return err
-	}
+func (h *Handler) serveData(w http.ResponseWriter, r *http.Request, t *topology.Topology) error {
 	if !r.URL.Query().Has("key") {
 		type key struct {
 			Key     string `json:"key"`

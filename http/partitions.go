@@ -168,11 +168,7 @@ func nodeLoads(t *topology.Topology) map[string]httpjson.ReplicaCounts {
 	return out
 }
 
-func (h *Handler) servePartitionStats(w http.ResponseWriter, r *http.Request) error {
-	t, err := h.BootstrappedTopology()
-	if err != nil {
-		return err
-	}
+func (h *Handler) servePartitionStats(w http.ResponseWriter, r *http.Request, t *topology.Topology) error {
 	b := balanceOf(t)
 	stats := map[string]any{
 		"count": len(t.Partitions), "replication_factor": t.Config.ReplicationFactor, "version": t.Version,

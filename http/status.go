@@ -22,11 +22,7 @@ import (
 const statusTimeout = 3 * time.Second
 
 // serveStatus serves GET /status. Operators ask during outages, so it fails only on a node without a topology.
-func (h *Handler) serveStatus(w http.ResponseWriter, r *http.Request) error {
-	t, err := h.BootstrappedTopology()
-	if err != nil {
-		return err
-	}
+func (h *Handler) serveStatus(w http.ResponseWriter, r *http.Request, t *topology.Topology) error {
 	if err := h.throttleElements(r, len(t.Nodes)+len(t.Partitions)); err != nil {
 		return err
 	}
