@@ -224,13 +224,7 @@ func (h *Handler) countPartitionsByState(t *topology.Topology) map[topology.Part
 
 // countMoves returns the number of partition moves in flight.
 func countMoves(t *topology.Topology) int {
-	n := 0
-	for _, p := range t.Partitions {
-		if p.Move != nil {
-			n++
-		}
-	}
-	return n
+	return topology.CountFunc(t.Partitions, func(p *topology.Partition) bool { return p.Move != nil })
 }
 
 // balance holds the load of every node and the resulting spreads.

@@ -157,11 +157,8 @@ func (s *scheduler) isSkewed() bool {
 
 // roleBudget returns how many more roles may start to move for the given reason.
 func (s *scheduler) roleBudget(reason topology.MoveReason) int {
-	budget := s.in.limits.roleMoves
-	for _, p := range s.topo.Partitions {
-		if p.Move != nil && p.Move.RoleOnly && p.Move.Reason == reason {
-			budget--
-		}
-	}
-	return max(0, budget)
+	inFlight := topology.CountFunc(s.topo.Partitions, func(p *topology.Partition) bool {
+		return p.Move != nil && p.Move.RoleOnly && p.Move.Reason == reason
+	})
+	return max(0, s.in.limits.roleMoves-inFlight)
 }

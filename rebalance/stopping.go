@@ -95,12 +95,9 @@ func byFewestStayingReplicas(t *topology.Topology, diffs []replicaDiff) []replic
 }
 
 // stayingReplicas counts the in-sync replicas of p on nodes that neither drain nor stop, and whose stores work.
-func stayingReplicas(t *topology.Topology, p *topology.Partition) (count int) {
-	for _, r := range p.Replicas {
-		if r.State == topology.ReplicaInSync && !isGoingAway(t, r) && !failsWrites(t, p, r) &&
-			!t.Node(r.Node).Draining() {
-			count++
-		}
-	}
-	return count
+func stayingReplicas(t *topology.Topology, p *topology.Partition) int {
+	return topology.CountFunc(p.Replicas, func(r topology.Replica) bool {
+		return r.State == topology.ReplicaInSync && !isGoingAway(t, r) && !failsWrites(t, p, r) &&
+			!t.Node(r.Node).Draining()
+	})
 }

@@ -110,10 +110,10 @@ func (t *Topology) Election(p *Partition) (e Election, comparesPositions bool) {
 	if !comparesPositions || len(p.Replicas) < 2 {
 		return Election{}, false
 	}
-	e.Needed = e.Running + countFunc(e.Down, func(id string) bool { return !t.Node(id).Abandoned })
+	e.Needed = e.Running + CountFunc(e.Down, func(id string) bool { return !t.Node(id).Abandoned })
 	if e.HasTrusted { // Otherwise any replica that is down may be the newest.
 		// A node that runs without its store has already reported what it can.
-		e.Needed = min(e.Needed, t.MinInSyncReplicas(p)-countFunc(e.Down, t.Active))
+		e.Needed = min(e.Needed, t.MinInSyncReplicas(p)-CountFunc(e.Down, t.Active))
 	}
 	return e, true
 }

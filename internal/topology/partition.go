@@ -80,12 +80,12 @@ func (p *Partition) PinnedPrimary() *Replica {
 
 // InSync returns the number of in-sync replicas, including those on nodes that are down.
 func (p *Partition) InSync() int {
-	return countFunc(p.Replicas, func(r Replica) bool { return r.State == ReplicaInSync })
+	return CountFunc(p.Replicas, func(r Replica) bool { return r.State == ReplicaInSync })
 }
 
 // Lagging returns the number of replicas in state ReplicaLagging.
 func (p *Partition) Lagging() int {
-	return countFunc(p.Replicas, func(r Replica) bool { return r.State == ReplicaLagging })
+	return CountFunc(p.Replicas, func(r Replica) bool { return r.State == ReplicaLagging })
 }
 
 // Serving returns the ID of the node that may act as the primary now. It returns "" if the partition has no primary,

@@ -17,7 +17,7 @@ func (t *Topology) RetiredNodes() map[string]bool {
 	if !slices.ContainsFunc(t.Nodes, func(n *Node) bool { return n.State != NodeActive }) {
 		return nil
 	}
-	mayVote := countFunc(t.Nodes, func(n *Node) bool { return n.State == NodeActive && !n.NonVoter })
+	mayVote := CountFunc(t.Nodes, func(n *Node) bool { return n.State == NodeActive && !n.NonVoter })
 	retired := make(map[string]bool)
 	for _, n := range t.Nodes {
 		stoppedOnPurpose := n.Reason == DownStopped && n.Intent != IntentCordon

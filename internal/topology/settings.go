@@ -25,7 +25,7 @@ func (t *Topology) MinInSyncReplicas(p *Partition) int {
 // removing a node, by asking one to leave, or by making one ForwardOnly.
 func (t *Topology) HasReachedThreeReplicas(p *Partition) bool {
 	counts := func(r Replica) bool { return r.State == ReplicaInSync && t.Node(r.Node).Stays() }
-	return t.isSizedForThreeReplicas() && (p.ReachedThreeReplicas || countFunc(p.Replicas, counts) >= MinResilientNodes)
+	return t.isSizedForThreeReplicas() && (p.ReachedThreeReplicas || CountFunc(p.Replicas, counts) >= MinResilientNodes)
 }
 
 // EventualMinInSync returns the value of [Topology.MinInSyncReplicas] for a partition that has had all its replicas.
@@ -55,7 +55,7 @@ func (t *Topology) LacksMinimum(p *Partition) bool {
 	canStore := func(r Replica) bool {
 		return r.State == ReplicaInSync && (r.Node == p.Primary || t.Node(r.Node).CanServe())
 	}
-	return countFunc(p.Replicas, canStore) < t.MinInSyncReplicas(p)
+	return CountFunc(p.Replicas, canStore) < t.MinInSyncReplicas(p)
 }
 
 // MustStayInSync reports whether r is in-sync, and p would have fewer than [Topology.MinInSyncReplicas] such replicas
@@ -66,7 +66,7 @@ func (t *Topology) MustStayInSync(p *Partition, r *Replica) bool {
 		return other.Node != r.Node && other.State == ReplicaInSync && t.Node(other.Node).CanServe()
 	}
 	return r.State == ReplicaInSync && t.Node(r.Node).DeclaresStore() &&
-		countFunc(p.Replicas, remains) < t.MinInSyncReplicas(p)
+		CountFunc(p.Replicas, remains) < t.MinInSyncReplicas(p)
 }
 
 // BelowMinInSync returns the number of partitions that reject writes because of [Topology.LacksMinimum]. It returns 0
@@ -75,7 +75,7 @@ func (t *Topology) BelowMinInSync() int {
 	if !t.HasStores() {
 		return 0
 	}
-	return countFunc(t.Partitions, t.LacksMinimum)
+	return CountFunc(t.Partitions, t.LacksMinimum)
 }
 
 // EffectiveSettings returns the settings that are in effect, including the defaults and the replication factor.

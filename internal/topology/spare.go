@@ -133,7 +133,7 @@ func (t *Topology) LacksSpareCopy(p *Partition) bool {
 		r := p.Replica(n.ID)
 		return n.Stays() && n.CanTakeReplicas() && !t.LacksStoreFor(p, n) && (r == nil || !isStayingCopy(*r))
 	}
-	return countFunc(p.Replicas, isStayingCopy) < t.Config.ReplicationFactor && !t.IsStateless(p) &&
+	return CountFunc(p.Replicas, isStayingCopy) < t.Config.ReplicationFactor && !t.IsStateless(p) &&
 		slices.ContainsFunc(p.Replicas, isNeeded) && slices.ContainsFunc(t.Nodes, canAddCopy)
 }
 
@@ -171,12 +171,12 @@ func (t *Topology) replicasToKeep(p *Partition, r *Replica) int {
 	case p.hasReplaced(r):
 		// The move does not wait for replicas that are behind, because they may never catch up. But the source stays in
 		// place of a replica that is missing, or whose node is down.
-		keep -= countFunc(p.Replicas, func(other Replica) bool {
+		keep -= CountFunc(p.Replicas, func(other Replica) bool {
 			return other.Node != r.Node && other.State != ReplicaInSync && !other.CopyFailed() && t.Active(other.Node)
 		})
 	case n.Draining():
 		// The replacement may have come from an earlier move. The drain then ends as if that move had been its own.
-		keep -= countFunc(p.Replicas, func(other Replica) bool {
+		keep -= CountFunc(p.Replicas, func(other Replica) bool {
 			return other.State == ReplicaLagging && t.Node(other.Node).CanKeepReplicas()
 		})
 	}

@@ -89,5 +89,5 @@ func (t *Topology) LacksStoreFor(p *Partition, n *Node) bool {
 
 // KeeperCountFor returns the number of nodes that [Node.CanKeepReplicas], and do not lack the store for p.
 func (t *Topology) KeeperCountFor(p *Partition) int {
-	return countFunc(t.Nodes, func(n *Node) bool { return n.CanKeepReplicas() && !t.LacksStoreFor(p, n) })
+	return CountFunc(t.Nodes, func(n *Node) bool { return n.CanKeepReplicas() && !t.LacksStoreFor(p, n) })
 }

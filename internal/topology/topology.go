@@ -153,12 +153,12 @@ func (t *Topology) ReplicaCounts(nodeID string) (primaries, replicas int) {
 
 // KeeperCount returns the number of nodes that [Node.CanKeepReplicas].
 func (t *Topology) KeeperCount() int {
-	return countFunc(t.Nodes, (*Node).CanKeepReplicas)
+	return CountFunc(t.Nodes, (*Node).CanKeepReplicas)
 }
 
 // ActiveInSync returns the number of in-sync replicas of p that are on active nodes.
 func (t *Topology) ActiveInSync(p *Partition) int {
-	return countFunc(p.Replicas, func(r Replica) bool { return r.State == ReplicaInSync && t.Active(r.Node) })
+	return CountFunc(p.Replicas, func(r Replica) bool { return r.State == ReplicaInSync && t.Active(r.Node) })
 }
 
 // Sources returns the nodes from which the target node can copy p: the other active nodes with an in-sync replica.
@@ -212,8 +212,8 @@ func (t *Topology) Unconfirmed() *Topology {
 	return &result
 }
 
-// countFunc returns the number of items for which match returns true.
-func countFunc[T any](items []T, match func(T) bool) int {
+// CountFunc returns the number of items for which match returns true.
+func CountFunc[T any](items []T, match func(T) bool) int {
 	n := 0
 	for _, item := range items {
 		if match(item) {

@@ -134,12 +134,9 @@ func copyAckLinger(t *topology.Topology) time.Duration {
 		freeCopies, perCopy = 1, 500 * time.Microsecond
 		limit               = 100 * time.Millisecond
 	)
-	copies := 0
-	for _, p := range t.Partitions {
-		if p.Move != nil && p.Move.Stage == topology.StagePrepare {
-			copies++
-		}
-	}
+	copies := topology.CountFunc(t.Partitions, func(p *topology.Partition) bool {
+		return p.Move != nil && p.Move.Stage == topology.StagePrepare
+	})
 	forNodes := time.Duration(max(0, len(t.Nodes)-freeNodes)) * perNode
 	forCopies := time.Duration(max(0, copies-freeCopies)) * perCopy
 	return min(max(forNodes, forCopies), limit)

@@ -103,15 +103,12 @@ func (h *Handover) recordPending(t *topology.Topology) (pending int) {
 //
 // That includes the copies of other stopping nodes, which may need this node's vote or its replica to finish. It also
 // includes a move to this node, until the leader has aborted it or the node has the replica and can pass it on.
-func (h *Handover) countPendingCopies(t *topology.Topology) (pending int) {
-	for _, p := range t.Partitions {
+func (h *Handover) countPendingCopies(t *topology.Topology) int {
+	return topology.CountFunc(t.Partitions, func(p *topology.Partition) bool {
 		m := p.Move
 		isArriving := m != nil && m.To == h.self.ID && !m.RoleOnly && m.Stage != topology.StageSettle
-		if isArriving || fsm.HandoverSource(t, p) != nil {
-			pending++
-		}
-	}
-	return pending
+		return isArriving || fsm.HandoverSource(t, p) != nil
+	})
 }
 
 // Uncopied returns the IDs of the partitions with data that the node had to copy to a remaining node, but has not.

@@ -142,13 +142,9 @@ func CountSoleReplicas(t *topology.Topology, nodeID string) (total, beingCopied 
 
 // CountTransferablePrimaries counts the node's primary roles that another in-sync replica could take over.
 func CountTransferablePrimaries(t *topology.Topology, nodeID string) int {
-	count := 0
-	for _, p := range t.Partitions {
-		if p.Primary == nodeID && isTransferable(t, p) {
-			count++
-		}
-	}
-	return count
+	return topology.CountFunc(t.Partitions, func(p *topology.Partition) bool {
+		return p.Primary == nodeID && isTransferable(t, p)
+	})
 }
 
 // isTransferable reports whether another in-sync replica could take over the primary role of p.

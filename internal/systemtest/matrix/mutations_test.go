@@ -192,8 +192,8 @@ var mutations = []mutation{
 		defect: "a primary marks its last successor out of sync",
 		edits: []edit{
 			{
-				"internal/topology/settings.go", "countFunc(p.Replicas, remains) < t.MinInSyncReplicas(p)",
-				"countFunc(p.Replicas, remains) < 1",
+				"internal/topology/settings.go", "CountFunc(p.Replicas, remains) < t.MinInSyncReplicas(p)",
+				"CountFunc(p.Replicas, remains) < 1",
 			},
 			{"hooks/ownership/replicate.go", "canSucceed := r.hasMinimum() ||", "canSucceed := true ||"},
 		},
