@@ -37,20 +37,6 @@ func (c *Client) CanRead(table, name string) bool {
 	})
 }
 
-// GrantedPrefix returns the shortest prefix of name under which the client may read every key. For example, with
-// grants for "eu/" and "us/", it returns "eu/" for "eu/tea". It returns name if no shorter prefix is readable.
-func (c *Client) GrantedPrefix(table, name string) string {
-	if c == nil {
-		return ""
-	}
-	for _, grant := range c.role.Grants {
-		if grant.coversTable(table) && strings.HasPrefix(name, grant.Prefix) {
-			name = grant.Prefix
-		}
-	}
-	return name
-}
-
 // CanWrite is like CanRead for writing. No role may write an internal table.
 func (c *Client) CanWrite(table, name string) bool {
 	return c == nil || slices.ContainsFunc(c.role.Grants, func(g Grant) bool {

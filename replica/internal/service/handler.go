@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"net"
+	"sort"
 	"sync/atomic"
 	"time"
 
@@ -107,8 +108,15 @@ func (in *incoming) reportGrantedPrefix() {
 	if keys := &in.Request.Range; isRange && in.Response.Status == protocol.StatusOK {
 		// The request now has the name of the table in storage. The library's own tables have no other name.
 		table := cmp.Or(in.table.Name, keys.Table)
-		in.Response.Result = []byte(in.client.GrantedPrefix(table, keys.Prefix))
+		in.Response.Result = []byte(grantedPrefix(in.client, table, keys.Prefix))
 	}
+}
+
+// grantedPrefix returns the shortest prefix of name under which the client may read every key. For example, with
+// grants for "eu/" and "us/", it returns "eu/" for "eu/tea". It returns name if no shorter prefix is readable.
+func grantedPrefix(c *access.Client, table, name string) string {
+	// A client that may read under a prefix may also read under every longer one, so a binary search finds it.
+	return name[:sort.Search(len(name), func(length int) bool { return c.CanRead(table, name[:length]) })]
 }
 
 // backpressureResponse replaces a response that the connection has no room for. The sender retries.
