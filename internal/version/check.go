@@ -28,16 +28,6 @@ func (r Range) CheckStored(subject string, found int) error {
 	return r.Check(subject, found)
 }
 
-// Negotiate returns the highest version that both this release and a peer support. If there is none, the error is
-// ErrIncompatible with the text of Mismatch.
-func (r Range) Negotiate(protocol string, peer Range) (int, error) {
-	highest := min(r.Max, peer.Max)
-	if highest < max(r.Min, peer.Min) {
-		return 0, r.Mismatch(protocol, peer)
-	}
-	return highest, nil
-}
-
 // Mismatch returns ErrIncompatible for a peer that supports other versions of a protocol. The text has both ranges,
 // and says which side to upgrade. The protocol has a name such as "the stream protocol".
 func (r Range) Mismatch(protocol string, peer Range) error {

@@ -15,28 +15,18 @@ func TestRange_Check(t *testing.T) {
 	}
 }
 
-func TestRange_Negotiate(t *testing.T) {
+func TestRange_Mismatch(t *testing.T) {
 	t.Parallel()
 	const ours = "but ClusterKit " + Release + " supports 2 to 3"
-	for _, tc := range []struct {
-		peer     Range
-		want     int
-		wantText string
-	}{
-		{peer: Range{1, 2}, want: 2},
-		{peer: Range{3, 9}, want: 3},
-		{peer: Range{1, 9}, want: 3},
-		{peer: Range{1, 1}, wantText: "version 1 of x, " + ours + "; upgrade the peer"},
-		{peer: Range{4, 5}, wantText: "version 4 to 5 of x, " + ours + "; upgrade this"},
-		{peer: Range{3, 2}, wantText: "version 3 to 2 of x"},
+	for peer, wantText := range map[Range]string{
+		{1, 1}: "version 1 of x, " + ours + "; upgrade the peer",
+		{4, 5}: "version 4 to 5 of x, " + ours + "; upgrade this",
+		{3, 2}: "version 3 to 2 of x",
 	} {
-		received := DecodeRange([EncodedBytes]byte(tc.peer.Append(nil)))
-		got, err := Range{2, 3}.Negotiate("x", received)
-		if got != tc.want || errors.Is(err, ErrIncompatible) != (tc.wantText != "") {
-			t.Errorf("peer %v: got %d, %v; want %d", tc.peer, got, err, tc.want)
-		}
-		if err != nil && !strings.Contains(err.Error(), tc.wantText) {
-			t.Errorf("peer %v: got %q, want %q in it", tc.peer, err, tc.wantText)
+		received := DecodeRange([EncodedBytes]byte(peer.Append(nil)))
+		err := Range{2, 3}.Mismatch("x", received)
+		if !errors.Is(err, ErrIncompatible) || !strings.Contains(err.Error(), wantText) {
+			t.Errorf("peer %v: got %v, want %v with %q in it", peer, err, ErrIncompatible, wantText)
 		}
 	}
 }

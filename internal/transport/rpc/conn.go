@@ -174,8 +174,8 @@ func (c *connection) handshake() error {
 		return fmt.Errorf("%w: the connection starts with %q", ErrProtocol, preface)
 	}
 	remote := version.DecodeRange([version.EncodedBytes]byte(preface[len(magic):]))
-	if _, err := supportedVersions.Negotiate("the table protocol", remote); err != nil {
-		return err
+	if overlaps := max(supportedVersions.Min, remote.Min) <= min(supportedVersions.Max, remote.Max); !overlaps {
+		return supportedVersions.Mismatch("the table protocol", remote)
 	}
 	return writeErr
 }
