@@ -13,10 +13,14 @@ import (
 	"github.com/hashicorp/memberlist"
 )
 
-// Network opens the sockets that gossip uses.
+// Network opens the sockets of a node. Addresses have the form host:port. The methods may be
+// called concurrently.
 type Network interface {
+	// Listen opens a TCP listener.
 	Listen(addr string) (net.Listener, error)
+	// ListenPacket opens a UDP socket.
 	ListenPacket(addr string) (net.PacketConn, error)
+	// DialContext opens a TCP connection. It must return when ctx is done.
 	DialContext(ctx context.Context, addr string) (net.Conn, error)
 }
 

@@ -9,6 +9,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/skshohagmiah/clusterkit/internal/node/membership"
 	"github.com/skshohagmiah/clusterkit/internal/topology"
 	"github.com/skshohagmiah/clusterkit/internal/util/wakeup"
 	"github.com/skshohagmiah/clusterkit/raftstore/fsm"
@@ -264,7 +265,7 @@ func (d *Dispatcher) reconcile() {
 	defer d.mu.Unlock()
 	previous, couldLead := d.topology, d.mayLead
 	d.mayLead = mayLead
-	if isRegistered(latest, self) {
+	if membership.WasRegistered(latest, &self) {
 		d.topology = latest
 		if previous == nil {
 			d.registeredAt = time.Now()

@@ -6,6 +6,7 @@ import (
 	"log/slog"
 	"sync"
 
+	"github.com/skshohagmiah/clusterkit/internal/node/membership"
 	"github.com/skshohagmiah/clusterkit/internal/status/events"
 	"github.com/skshohagmiah/clusterkit/internal/status/health"
 	"github.com/skshohagmiah/clusterkit/internal/topology"
@@ -63,19 +64,13 @@ func (l *Lifecycle) Run(ctx context.Context, self topology.Node) error {
 	var reported *topology.Topology
 	for ctx.Err() == nil {
 		latest := l.source.Topology()
-		if reported != nil || isRegistered(latest, self) {
+		if reported != nil || membership.WasRegistered(latest, &self) {
 			l.notifyListeners(ctx, self.ID, reported, latest)
 			reported = latest
 		}
 		wakeup.Wait(ctx, changed)
 	}
 	return nil
-}
-
-// isRegistered reports whether the topology contains self with the same UUID and incarnation.
-func isRegistered(t *topology.Topology, self topology.Node) bool {
-	n := t.Node(self.ID)
-	return n != nil && n.UUID == self.UUID && n.Incarnation == self.Incarnation
 }
 
 // Events returns the events that listeners get between two topologies: those of events.Between, and then a change of

@@ -1,15 +1,14 @@
 package config
 
 import (
-	"context"
 	"log/slog"
-	"net"
 	"net/http"
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
 	"go.opentelemetry.io/otel/trace"
 
+	"github.com/skshohagmiah/clusterkit/gossip"
 	"github.com/skshohagmiah/clusterkit/internal/auth/access"
 	"github.com/skshohagmiah/clusterkit/internal/topology"
 	"github.com/skshohagmiah/clusterkit/raftstore/lease"
@@ -89,16 +88,8 @@ const (
 // Clock is a monotonic clock that measures leases.
 type Clock = lease.Clock
 
-// Network opens the sockets of a node. Addresses have the form host:port. The methods may be
-// called concurrently.
-type Network interface {
-	// Listen opens a TCP listener.
-	Listen(addr string) (net.Listener, error)
-	// ListenPacket opens a UDP socket.
-	ListenPacket(addr string) (net.PacketConn, error)
-	// DialContext opens a TCP connection. It must return when ctx is done.
-	DialContext(ctx context.Context, addr string) (net.Conn, error)
-}
+// Network opens the sockets of a node.
+type Network = gossip.Network
 
 // TLS mirrors clusterkit.TLS, which documents the fields in detail.
 type TLS struct {
