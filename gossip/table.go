@@ -262,11 +262,7 @@ func (r *row) oldestReportAge(incarnation uint64, now time.Duration) time.Durati
 
 // prune drops the rows of nodes that are dead or have left, unless wanted returns true for them.
 func (t *table) prune(wanted func(uuid string) bool) {
-	for uuid, r := range t.rows {
-		if !r.alive() && uuid != t.self && !wanted(uuid) {
-			delete(t.rows, uuid)
-		}
-	}
+	maps.DeleteFunc(t.rows, func(uuid string, r *row) bool { return !r.alive() && uuid != t.self && !wanted(uuid) })
 }
 
 func (t *table) members() []topology.Member {

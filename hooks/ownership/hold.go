@@ -44,7 +44,6 @@ type Hold struct {
 	jobGrace       time.Duration     // 0 for the default
 
 	manager *Manager
-	set     *holdSet
 	ctx     context.Context
 	cancel  context.CancelCauseFunc
 	ended   chan struct{}
@@ -59,7 +58,7 @@ func (h *Hold) Covers(partition int) bool { return partition%h.partitionCount ==
 // End reports that the work has returned. Call it exactly once.
 func (h *Hold) End() {
 	h.cancel(nil)
-	h.set.remove(h)
+	h.manager.holds.remove(h)
 	close(h.ended)
 }
 
@@ -208,7 +207,6 @@ func (m *Manager) beginHold(ctx context.Context, h *Hold) (*Hold, error) {
 	h.registration = v.registration
 	h.began = time.Now()
 	h.manager = m
-	h.set = &m.holds
 	h.ctx, h.cancel = context.WithCancelCause(ctx)
 	h.ended = make(chan struct{})
 	return h, nil

@@ -3,6 +3,7 @@ package ownership
 import (
 	"cmp"
 	"context"
+	"maps"
 	"math/rand/v2"
 	"slices"
 	"time"
@@ -126,9 +127,7 @@ func (m *Manager) ReleaseAll(ctx context.Context, limits func() Limits) {
 	g := new(gate)
 	m.holds.mu.Lock()
 	m.holds.stopGate = g
-	for h := range m.holds.holds {
-		g.holds = append(g.holds, h)
-	}
+	g.holds = slices.Collect(maps.Keys(m.holds.holds))
 	m.holds.mu.Unlock()
 
 	(&release{manager: m, gate: g, limits: limits, isPatient: func() bool { return false }, began: time.Now()}).run(ctx)

@@ -3,6 +3,7 @@ package route
 import (
 	"context"
 	"errors"
+	"maps"
 	"net/http"
 	"net/url"
 	"slices"
@@ -219,11 +220,7 @@ type envelope struct {
 // openEnvelope reverses sealEnvelope. The server still needs the fields of r, so it changes only its URL and header.
 func openEnvelope(r *http.Request) (envelope, error) {
 	fields := r.Header.Get(envelopeHeader)
-	for name := range r.Header {
-		if linkHeaders[name] {
-			delete(r.Header, name)
-		}
-	}
+	maps.DeleteFunc(r.Header, func(name string, _ []string) bool { return linkHeaders[name] })
 	r.URL.Path = strings.TrimPrefix(r.URL.Path, pathPrefix)
 	r.URL.RawPath = strings.TrimPrefix(r.URL.RawPath, pathPrefix)
 	r = r.WithContext(r.Context())

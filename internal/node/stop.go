@@ -345,18 +345,14 @@ func (m *member) observePeers(t *topology.Topology) membership.Peers {
 // then do not wait for a leader. See membership.Peers.QuorumIsGone.
 func (m *member) untilQuorumIsGone(ctx context.Context) (_ context.Context, release func()) {
 	ctx, cancel := context.WithCancel(ctx)
-	var watcher sync.WaitGroup
-	watcher.Go(func() {
-		defer cancel()
-		for wakeup.Sleep(ctx, handoverPollInterval) {
-			if m.observePeers(m.topology()).QuorumIsGone {
-				return
-			}
+	stopWatching := repeatInBackground(ctx, handoverPollInterval, func(context.Context) {
+		if m.observePeers(m.topology()).QuorumIsGone {
+			cancel()
 		}
 	})
 	return ctx, func() {
 		cancel()
-		watcher.Wait()
+		stopWatching()
 	}
 }
 

@@ -12,11 +12,7 @@ import (
 // characters, line breaks, tabs, bidirectional overrides and invalid UTF-8. Text does not allocate
 // for ordinary printable input.
 func Text(s string) string {
-	clean := true
-	for _, r := range s {
-		clean = clean && r != utf8.RuneError && strconv.IsPrint(r)
-	}
-	if clean {
+	if !strings.ContainsFunc(s, func(r rune) bool { return r == utf8.RuneError || !strconv.IsPrint(r) }) {
 		return s
 	}
 	var b strings.Builder
