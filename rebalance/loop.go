@@ -263,10 +263,8 @@ func (l *Loop) logProblems(t *topology.Topology, out Output) {
 // activeLeases returns the lease of each active node.
 func (l *Loop) activeLeases(t *topology.Topology) map[Incarnation]Lease {
 	out := make(map[Incarnation]Lease, len(t.Nodes))
-	for _, n := range t.Nodes {
-		if n.State == topology.NodeActive {
-			out[n.Process()] = l.config.Lease(n)
-		}
+	for _, n := range t.ActiveNodes() {
+		out[n.Process()] = l.config.Lease(n)
 	}
 	return out
 }

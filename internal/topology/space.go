@@ -90,10 +90,8 @@ func (t *Topology) LacksReplica(p *Partition) bool {
 func (t *Topology) WaitingForRoom() (ids []string) {
 	usage := t.DiskUsage()
 	leastRoom := MaxCapacityBytes
-	for _, n := range t.Nodes {
-		if n.State == NodeActive {
-			leastRoom = min(leastRoom, usage.Room(n, WatermarkLow))
-		}
+	for _, n := range t.ActiveNodes() {
+		leastRoom = min(leastRoom, usage.Room(n, WatermarkLow))
 	}
 	for _, p := range t.Partitions {
 		if t.SizeOf(p) > leastRoom && t.waitsForRoom(p, usage) {

@@ -127,6 +127,11 @@ func (t *Topology) Active(id string) bool {
 	return n != nil && n.State == NodeActive
 }
 
+// ActiveNodes returns the active nodes in the order of Nodes. The caller owns the slice, but not the records.
+func (t *Topology) ActiveNodes() []*Node {
+	return slices.DeleteFunc(slices.Clone(t.Nodes), func(n *Node) bool { return n.State != NodeActive })
+}
+
 // HasReplicas reports whether the node has a replica of any partition.
 func (t *Topology) HasReplicas(nodeID string) bool {
 	return slices.ContainsFunc(t.Partitions, func(p *Partition) bool { return p.Replica(nodeID) != nil })

@@ -24,10 +24,8 @@ const RecoveryGap = 1 << 32
 func Recover(t *topology.Topology, index uint64, timestamp int64, survivors []string) *topology.Topology {
 	d := newDraft(t, index, timestamp)
 	var failures []FailNode
-	for _, n := range t.Nodes {
-		if n.State == topology.NodeActive {
-			failures = append(failures, FailNode{Node: n.ID, Reason: topology.DownStopped})
-		}
+	for _, n := range t.ActiveNodes() {
+		failures = append(failures, FailNode{Node: n.ID, Reason: topology.DownStopped})
 	}
 	d.failNodes(failures)
 	for _, n := range d.next.Nodes {

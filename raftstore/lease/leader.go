@@ -454,10 +454,8 @@ func (l *Leases) IsUndecided(n *topology.Node) bool {
 // ActiveNodes returns the active nodes of a topology.
 func ActiveNodes(t *topology.Topology) []Node {
 	var out []Node
-	for _, n := range t.Nodes {
-		if n.State == topology.NodeActive {
-			out = append(out, nodeOf(n))
-		}
+	for _, n := range t.ActiveNodes() {
+		out = append(out, nodeOf(n))
 	}
 	return out
 }

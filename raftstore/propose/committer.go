@@ -339,9 +339,7 @@ const splitVoteTimeout = time.Second
 func (c *Committer) collectSplitVotes(ctx context.Context) []admission.SplitVote {
 	ctx, cancel := context.WithTimeout(ctx, splitVoteTimeout)
 	defer cancel()
-	active := slices.DeleteFunc(slices.Clone(c.Store.Topology().Nodes), func(n *topology.Node) bool {
-		return n.State != topology.NodeActive
-	})
+	active := c.Store.Topology().ActiveNodes()
 	votes := make([]admission.SplitVote, len(active))
 	var requests sync.WaitGroup
 	for i, n := range active {

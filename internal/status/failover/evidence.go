@@ -54,10 +54,8 @@ func (e *evidence) recordTimeout(uuid string, now time.Time) {
 // retainActive discards the evidence about the processes that are not active in t.
 func (e *evidence) retainActive(t *topology.Topology) {
 	active := make(map[string]uint64, len(t.Nodes)) // incarnations by UUID
-	for _, n := range t.Nodes {
-		if n.State == topology.NodeActive {
-			active[n.UUID] = n.Incarnation
-		}
+	for _, n := range t.ActiveNodes() {
+		active[n.UUID] = n.Incarnation
 	}
 	maps.DeleteFunc(e.contacts, func(uuid string, _ contact) bool { return active[uuid] == 0 })
 	maps.DeleteFunc(e.crashes, func(p topology.Incarnation, _ crash) bool { return active[p.UUID] != p.Number })
