@@ -4,6 +4,7 @@ package netutil
 
 import (
 	"context"
+	"io"
 	"iter"
 	"net"
 	"net/netip"
@@ -130,4 +131,15 @@ func Handshake(ctx context.Context, conn net.Conn, exchange func() error) error 
 		_ = conn.Close()
 	}
 	return err
+}
+
+// ReadShortString reads a string that follows its length of one byte. The errors are those of io.ReadFull.
+func ReadShortString(r io.Reader) (string, error) {
+	var n [1]byte
+	if _, err := io.ReadFull(r, n[:]); err != nil {
+		return "", err
+	}
+	b := make([]byte, n[0])
+	_, err := io.ReadFull(r, b)
+	return string(b), err
 }

@@ -178,15 +178,10 @@ func (m *Mux) ServeConn(ctx context.Context, conn net.Conn, self string, verifyI
 	_ = netutil.Handshake(ctx, conn, func() error {
 		var fields [3]string
 		for i := range fields {
-			length := make([]byte, 1)
-			if _, err := io.ReadFull(conn, length); err != nil {
+			var err error
+			if fields[i], err = netutil.ReadShortString(conn); err != nil {
 				return err
 			}
-			b := make([]byte, length[0])
-			if _, err := io.ReadFull(conn, b); err != nil {
-				return err
-			}
-			fields[i] = string(b)
 		}
 		protocol, from, to := fields[0], fields[1], fields[2]
 		var spoken [1]byte

@@ -15,6 +15,7 @@ import (
 	"github.com/hashicorp/go-msgpack/v2/codec"
 	"github.com/hashicorp/raft"
 
+	"github.com/skshohagmiah/clusterkit/internal/transport/netutil"
 	"github.com/skshohagmiah/clusterkit/internal/transport/timelimit"
 )
 
@@ -240,14 +241,14 @@ func readPreamble(r io.Reader, uuid, clusterID string) error {
 		return fmt.Errorf("raftstore: connection has protocol version %d, but this node supports %d",
 			version[0], preambleVersion)
 	}
-	callee, err := readShortString(r)
+	callee, err := netutil.ReadShortString(r)
 	if err != nil {
 		return err
 	}
 	if callee != uuid {
 		return fmt.Errorf("raftstore: connection is meant for node %s, but this is node %s", callee, uuid)
 	}
-	cluster, err := readShortString(r)
+	cluster, err := netutil.ReadShortString(r)
 	if err != nil {
 		return err
 	}
@@ -255,15 +256,4 @@ func readPreamble(r io.Reader, uuid, clusterID string) error {
 		return fmt.Errorf("raftstore: connection is from cluster %s, but this is cluster %s", cluster, clusterID)
 	}
 	return nil
-}
-
-// readShortString reads a string that is preceded by a length byte.
-func readShortString(r io.Reader) (string, error) {
-	var n [1]byte
-	if _, err := io.ReadFull(r, n[:]); err != nil {
-		return "", err
-	}
-	b := make([]byte, n[0])
-	_, err := io.ReadFull(r, b)
-	return string(b), err
 }
