@@ -1,10 +1,5 @@
 package topology
 
-import (
-	"slices"
-	"strings"
-)
-
 // Restore is a restore of tables that has begun and is not published yet. A cluster has at most one.
 // Like the rest of a Topology, it must not be modified.
 //
@@ -50,20 +45,6 @@ func (r *Restore) TableNames() []string {
 		names = append(names, r.Tables[i].Name)
 	}
 	return names
-}
-
-// Table returns the hidden table that will get the given name. It returns nil if there is none, or if r is nil.
-func (r *Restore) Table(name string) *HiddenTable {
-	if r == nil {
-		return nil
-	}
-	i, found := slices.BinarySearchFunc(r.Tables, name, func(hidden HiddenTable, name string) int {
-		return strings.Compare(hidden.Name, name)
-	})
-	if !found {
-		return nil
-	}
-	return &r.Tables[i]
 }
 
 // IsSealed reports whether calls of the tables that Restore replaces must wait, because a node is about to publish

@@ -108,13 +108,6 @@ func (t *Topology) Table(name string) *Table {
 	return t.Tables[i]
 }
 
-// WasDropped reports whether a table with the name was dropped. A newer table may have that name too.
-func (t *Topology) WasDropped(table string) bool {
-	return slices.ContainsFunc(t.DroppedTables, func(dropped DroppedTable) bool {
-		return dropped.Name == table && dropped.Successor == ""
-	})
-}
-
 // DeclaringNodes returns the sorted IDs of the nodes whose programs declare a table. A node that is down counts with
 // the program that it last ran. The caller owns the result.
 func (t *Topology) DeclaringNodes(table string) []string {

@@ -2,6 +2,7 @@ package fsm
 
 import (
 	"reflect"
+	"slices"
 	"testing"
 	"time"
 
@@ -45,7 +46,7 @@ func TestRestore_ChangesTheCatalogOnlyWhenItPublishes(t *testing.T) {
 		}
 	}
 	users := c.topo.Table("users")
-	if users.Options.TTL != time.Minute || users.ClockOffset != time.Hour || c.topo.WasDropped("users") {
+	if users.Options.TTL != time.Minute || users.ClockOffset != time.Hour || wasDropped(c.topo, "users") {
 		t.Errorf("got %+v, want the altered TTL and the clock of the backup", users)
 	}
 	if first, _ := RevisionRange(c.topo.Offsets, 0); first < restore.Revision || c.topo.Offsets.Epoch != 0 {
@@ -121,7 +122,7 @@ func TestRestore_RunsOneAtATimeAndLeavesNoKeys(t *testing.T) {
 	c.want(OutcomeInvalid, beginRestore("third", "cbor"))
 	c.want(OutcomeChanged, DropTable{Name: "users"})
 	for _, name := range append(storageNames, "users") {
-		if !c.topo.WasDropped(name) {
+		if !wasDropped(c.topo, name) {
 			t.Errorf("the keys under the name %q stay", name)
 		}
 	}
@@ -137,4 +138,11 @@ func TestRestore_RefusesASealThatArrivesAfterItsUnseal(t *testing.T) {
 
 	c.want(OutcomeConflict, SealRestore{ID: "r", Node: "a"})
 	c.want(OutcomeChanged, SealRestore{ID: "r", Node: "a", Attempt: 1})
+}
+
+// wasDropped reports whether t records that the table was dropped, and not replaced by a restore.
+func wasDropped(t *topology.Topology, table string) bool {
+	return slices.ContainsFunc(t.DroppedTables, func(dropped topology.DroppedTable) bool {
+		return dropped.Name == table && dropped.Successor == ""
+	})
 }

@@ -118,7 +118,7 @@ func (m *Manager) writeArchives(ctx context.Context, restore *topology.Restore, 
 			continue
 		}
 		snapshot := part.Snapshot
-		hidden := restore.Table(snapshot.Machine.Name)
+		hidden := router.HiddenTable(restore, snapshot.Machine.Name)
 		if hidden == nil || !hidden.Options.StateMachine {
 			return fmt.Errorf("%w: the restore has no state machine %.130q", tableerr.ErrInvalid, snapshot.Machine.Name)
 		}
@@ -130,7 +130,7 @@ func (m *Manager) writeArchives(ctx context.Context, restore *topology.Restore, 
 		pieces = append(pieces, part)
 	}
 	for _, piece := range pieces {
-		if err := m.writePiece(ctx, restore.Table(piece.Snapshot.Machine.Name), piece); err != nil {
+		if err := m.writePiece(ctx, router.HiddenTable(restore, piece.Snapshot.Machine.Name), piece); err != nil {
 			return err
 		}
 	}

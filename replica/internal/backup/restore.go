@@ -127,7 +127,7 @@ func (m *Manager) write(ctx context.Context, chunk *tablebackup.Chunk) error {
 	}
 	for i := range mutations {
 		mutation := &mutations[i]
-		hidden := t.Restore.Table(mutation.Key.Table)
+		hidden := router.HiddenTable(t.Restore, mutation.Key.Table)
 		if hidden == nil || hidden.Options.StateMachine {
 			return fmt.Errorf("%w: the restore has no table %.130q", tableerr.ErrInvalid, mutation.Key.Table)
 		}

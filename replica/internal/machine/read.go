@@ -10,6 +10,7 @@ import (
 	"github.com/skshohagmiah/clusterkit/internal/util/wakeup"
 	"github.com/skshohagmiah/clusterkit/replica/internal/engine"
 	"github.com/skshohagmiah/clusterkit/replica/internal/protocol"
+	"github.com/skshohagmiah/clusterkit/replica/internal/router"
 	"github.com/skshohagmiah/clusterkit/replica/internal/tableerr"
 	"github.com/skshohagmiah/clusterkit/replica/internal/tablestate"
 )
@@ -83,7 +84,7 @@ func (m *Manager) tryCatchUp(
 	if r == nil {
 		return notReady()
 	}
-	if t.IsSealed() && t.Restore.Table(name) != nil {
+	if t.IsSealed() && router.HiddenTable(t.Restore, name) != nil {
 		return View{}, refusal(protocol.StatusOverloaded, protocol.SealedMessage)
 	}
 	var log tablestate.LogStatus

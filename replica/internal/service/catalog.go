@@ -9,6 +9,7 @@ import (
 
 	"github.com/skshohagmiah/clusterkit/internal/topology"
 	"github.com/skshohagmiah/clusterkit/replica/internal/protocol"
+	"github.com/skshohagmiah/clusterkit/replica/internal/router"
 	"github.com/skshohagmiah/clusterkit/replica/internal/stats"
 	"github.com/skshohagmiah/clusterkit/replica/internal/tablestate"
 )
@@ -164,7 +165,7 @@ func (c *catalog) apply(in *incoming) (protocol.Status, string) {
 }
 
 func (c *catalog) explainMissing(name string) (protocol.Status, string) {
-	if c.topology.WasDropped(name) {
+	if router.WasDropped(c.topology, name) {
 		return protocol.StatusTableDropped, fmt.Sprintf("to use table %q again, declare it on a node with New", name)
 	}
 	return protocol.StatusUnknownTable, fmt.Sprintf("the cluster has no table %q: declare it on a node with New", name)

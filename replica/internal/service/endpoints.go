@@ -16,6 +16,7 @@ import (
 	"github.com/skshohagmiah/clusterkit/replica/internal/policy"
 	"github.com/skshohagmiah/clusterkit/replica/internal/protocol"
 	"github.com/skshohagmiah/clusterkit/replica/internal/reconcile"
+	"github.com/skshohagmiah/clusterkit/replica/internal/router"
 	"github.com/skshohagmiah/clusterkit/replica/internal/stats"
 	"github.com/skshohagmiah/clusterkit/replica/internal/tableerr"
 	"github.com/skshohagmiah/clusterkit/replica/internal/tablehttp"
@@ -155,7 +156,7 @@ func (s *Service) ServeKeys(w http.ResponseWriter, r *http.Request, name string)
 		tablehttp.NewRecordedTable(s.undeclaredDB, record, t.DeclaringNodes(name)).ServeNodeAPI(w, r)
 	case !s.isAccepted():
 		tablehttp.WriteAPIError(w, errNotStarted) // Its catalog may be outdated.
-	case t.WasDropped(name):
+	case router.WasDropped(t, name):
 		tablehttp.WriteAPIError(w, fmt.Errorf("%w: %q", tableerr.ErrTableDropped, name))
 	default:
 		return stats.MissingTable(t, name)

@@ -5,6 +5,7 @@ import (
 	"maps"
 
 	"github.com/skshohagmiah/clusterkit/internal/topology"
+	"github.com/skshohagmiah/clusterkit/replica/internal/router"
 	"github.com/skshohagmiah/clusterkit/replica/tableapi"
 )
 
@@ -59,17 +60,17 @@ func summarize(t *topology.Topology, table *topology.Table, declaredBy []string)
 		TTLSeconds:   table.Options.TTL.Seconds(),
 		PrimaryOnly:  table.Options.PrimaryOnly,
 		WallClockTTL: table.Options.WallClockTTL,
-		Restoring:    t.Restore.Table(table.Name) != nil,
+		Restoring:    router.HiddenTable(t.Restore, table.Name) != nil,
 		DeclaredBy:   append([]string{}, declaredBy...),
 	}
 }
 
 // MissingTable returns topology.ErrNotFound for a name that is not in the catalog of t.
 func MissingTable(t *topology.Topology, name string) error {
-	if t.Restore.Table(name) != nil {
+	if router.HiddenTable(t.Restore, name) != nil {
 		return fmt.Errorf("%w: the restore of the table %q is unfinished", topology.ErrNotFound, name)
 	}
-	if t.WasDropped(name) {
+	if router.WasDropped(t, name) {
 		return fmt.Errorf("%w: the table %q was dropped", topology.ErrNotFound, name)
 	}
 	return fmt.Errorf(`%w: the cluster has no table %.130q: "clusterkit table list" shows the tables`,
