@@ -9,6 +9,8 @@ import (
 	"sync"
 	"sync/atomic"
 	"time"
+
+	"github.com/skshohagmiah/clusterkit/internal/util/wakeup"
 )
 
 var errWrongLength = errors.New("its size differs from Request.ContentLength: " +
@@ -193,10 +195,7 @@ func (b *requestBody) readWithinLength(p []byte) (int, error) {
 
 // Close makes Read fail. It leaves the client's body open for another attempt.
 func (b *requestBody) Close() error {
-	select {
-	case b.closed <- struct{}{}:
-	default:
-	}
+	wakeup.Signal(b.closed)
 	return nil
 }
 
