@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"maps"
 	"slices"
+	"sync"
 	"sync/atomic"
 
 	"github.com/skshohagmiah/clusterkit/internal/node/membership"
@@ -40,9 +41,10 @@ func (s *Positions) IsRequested(t *topology.Topology, nodeID string) bool {
 // Read returns the result of Callback, which must be set. If ctx is done first, the call continues in the background.
 func (s *Positions) Read(ctx context.Context, partition int) (topology.Position, error) {
 	position, done := topology.Position{Known: true}, make(chan error, 1)
-	go func() {
+	var running sync.WaitGroup // never waited for, because the callback may outlive this call
+	running.Go(func() {
 		done <- guard.Run(func() { position.Epoch, position.Sequence = (*s.Callback.Load())(partition) })
-	}()
+	})
 	select {
 	case err := <-done:
 		return position, err

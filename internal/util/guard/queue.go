@@ -70,7 +70,8 @@ func (q *Queue) add(f func()) <-chan struct{} {
 	q.waiting = append(q.waiting, call)
 	if q.idle == nil {
 		q.idle = make(chan struct{})
-		go q.drain()
+		var draining sync.WaitGroup // Flush waits for idle instead, which it can do with a timeout.
+		draining.Go(q.drain)
 	}
 	if q.isBehind {
 		return nil
