@@ -80,7 +80,7 @@ type Node struct {
 	problems  *report.Problems
 
 	storeUsesWrite     bool                      // Options.StoreUsesWrite, unless package store has set it during Start
-	leavesStalledSince atomic.Pointer[time.Time] // nil unless health.LeavesStall is true
+	leavesStalledSince atomic.Pointer[time.Time] // when health.LeavesStall was last false
 	awaitsSuccessor    atomic.Bool               // see health.Observations
 
 	lifecycle lifecycle.Tracker

@@ -114,10 +114,8 @@ func (n *Node) Observations() health.Observations {
 // observeEntry runs for each entry of the Raft log, so that it misses no short move.
 func (n *Node) observeEntry(before, after *topology.Topology, self topology.Incarnation) {
 	n.failovers.Apply(before, after, self)
-	if health.LeavesStall(after) {
-		n.leavesStalledSince.CompareAndSwap(nil, new(time.Now()))
-	} else {
-		n.leavesStalledSince.Store(nil)
+	if n.leavesStalledSince.Load() == nil || !health.LeavesStall(before, after) {
+		n.leavesStalledSince.Store(new(time.Now()))
 	}
 }
 

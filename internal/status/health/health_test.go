@@ -42,6 +42,10 @@ func (c *cluster) stallLeave() {
 	c.b.Intent, c.seen.LeavesStalledFor = topology.IntentLeave, 30*time.Second
 }
 
+func (c *cluster) stallMove(d time.Duration) {
+	c.b.Intent, c.partition.Move, c.seen.LeavesStalledFor = topology.IntentLeave, &topology.Move{From: "b"}, d
+}
+
 func (c *cluster) forwardOnly() { c.a.ForwardOnly, c.b.ForwardOnly, c.c.ForwardOnly = true, true, true }
 
 func (c *cluster) differOnFollower() {
@@ -133,6 +137,8 @@ var healthCases = []struct {
 		c.stallLeave()
 		c.c.Intent, c.Settings.MinInSyncReplicas = topology.IntentLeave, 2
 	}},
+	{"degraded leave_blocked@b", "no copy has ended", func(c *cluster) { c.stallMove(15 * time.Minute) }},
+	{"healthy", "", func(c *cluster) { c.stallMove(15*time.Minute - 1) }},
 	{"degraded leave_blocked@b", "is cordoned", func(c *cluster) { c.stallLeave(); c.c.Intent = "cordon" }},
 	{"degraded leave_blocked@b", "full", func(c *cluster) {
 		c.stallLeave()
@@ -215,22 +221,33 @@ func TestLeavesStall(t *testing.T) {
 		learner := topology.Replica{Node: "c", State: topology.ReplicaLearner, Problem: problem}
 		c.partition.Replicas = append(c.partition.Replicas, learner)
 	}
+	idle := func(*cluster) {}
+	drains := func(c *cluster) { c.b.Intent = topology.IntentDrain }
+	moves := func(c *cluster) { c.partition.Move = &topology.Move{From: "b"} }
+	copies := func(c *cluster) { addLearner(c, "") }
+	hasCopied := func(c *cluster) { moves(c); copies(c); c.partition.Replicas[2].State = topology.ReplicaInSync }
+	hasDropped := func(c *cluster) { c.partition.Replicas = c.partition.Replicas[:1] }
 	for name, tc := range map[string]struct {
-		change func(*cluster)
-		want   bool
+		before, after func(*cluster)
+		want          bool
 	}{
-		"nothing happens":        {func(*cluster) {}, true},
-		"the node only drains":   {func(c *cluster) { c.b.Intent = topology.IntentDrain }, false},
-		"the node is down":       {(*cluster).crashFollower, false},
-		"a replica moves":        {func(c *cluster) { c.partition.Move = &topology.Move{From: "b"} }, false},
-		"a replica catches up":   {func(c *cluster) { addLearner(c, "") }, false},
-		"its copy has failed":    {func(c *cluster) { addLearner(c, "an error") }, true},
-		"its node has gone down": {func(c *cluster) { addLearner(c, ""); c.c.State = topology.NodeDown }, true},
+		"nothing happens":        {idle, idle, true},
+		"the leave begins":       {drains, idle, false},
+		"the node only drains":   {drains, drains, false},
+		"the node is down":       {(*cluster).crashFollower, (*cluster).crashFollower, false},
+		"a move begins":          {idle, moves, false},
+		"a copy begins":          {idle, copies, false},
+		"it continues":           {copies, copies, true},
+		"it ends":                {copies, hasCopied, false},
+		"a replica goes":         {idle, hasDropped, false},
+		"a copy has failed":      {idle, func(c *cluster) { addLearner(c, "an error") }, true},
+		"its node has gone down": {idle, func(c *cluster) { copies(c); c.c.State = topology.NodeDown }, true},
 	} {
-		c := newHealthyCluster()
-		c.b.Intent = topology.IntentLeave
-		tc.change(c)
-		if got := LeavesStall(c.Topology); got != tc.want {
+		before, after := newHealthyCluster(), newHealthyCluster()
+		before.b.Intent, after.b.Intent = topology.IntentLeave, topology.IntentLeave
+		tc.before(before)
+		tc.after(after)
+		if got := LeavesStall(before.Topology, after.Topology); got != tc.want {
 			t.Errorf("%s: got %t, want %t", name, got, tc.want)
 		}
 	}

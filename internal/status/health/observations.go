@@ -24,7 +24,7 @@ type Observations struct {
 	Recovering bool
 	// Disconnected has the IDs of the active nodes to which it cannot connect.
 	Disconnected []string
-	// LeavesStalledFor is how long [LeavesStall] has been true for all its topologies.
+	// LeavesStalledFor is how long [LeavesStall] has been true for all its changes. It counts only during a leave.
 	LeavesStalledFor time.Duration
 	// AwaitsSuccessor means that it must leave, but is only cordoned, because no node that stays is active.
 	AwaitsSuccessor bool
