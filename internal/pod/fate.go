@@ -103,6 +103,26 @@ func (p podName) nodesThatStay(t *topology.Topology, wanted ordinals) (ids []str
 	return ids
 }
 
+// mayAskForTurn reports whether a pod whose leave is canceled can trust the result of PrepareRestart.
+//
+// That call accepts downtime if too few nodes are up to avoid it. Suppose that three pods must restart, that a write
+// needs two, and that app-2 is down. The cluster would let app-1 stop, because two nodes can never spare one. But the
+// StatefulSet will bring app-2 back. So the pod first waits until enough other nodes are up, or all that it can expect.
+// A pod that waits counts as up, so pods never wait for each other.
+func (p podName) mayAskForTurn(t *topology.Topology, wanted ordinals) bool {
+	others := 0
+	for _, n := range t.Nodes {
+		switch name, _ := parsePodName(n.ID); {
+		case name == p && (n.RestartTTL != 0 || n.ForwardOnly):
+			return true // It has its turn already, or its StatefulSet keeps no replicas.
+		case name != p && !p.isUnwanted(n, wanted) && n.CanKeepReplicas() && n.Stays():
+			others++
+		}
+	}
+	enough := max(topology.MinResilientNodes-1, t.EventualMinInSync())
+	return others >= min(enough, wanted.count-1)
+}
+
 // isUninstalled reports whether a pod should give up its leave, or its wait for a turn. staying is the result of
 // nodesThatStay, and disconnected has the nodes whose heartbeats fail. A topology alone would not do, because it stops
 // changing when the quorum is lost.

@@ -84,6 +84,41 @@ func TestNextIntent(t *testing.T) {
 	}
 }
 
+// The decision is that of app-0. app-1 is up, and each row gives the state of app-2.
+func TestMayAskForTurn(t *testing.T) {
+	type node = topology.Node
+	up, down := node{State: topology.NodeActive}, node{State: topology.NodeDown}
+	stopping := node{State: topology.NodeActive, RestartTTL: time.Minute}
+	leaving := node{State: topology.NodeActive, Intent: topology.IntentLeave}
+	forwarding := node{State: topology.NodeActive, ForwardOnly: true}
+	for name, test := range map[string]struct {
+		self, third       node
+		wanted, minInSync int
+		want              bool
+	}{
+		"all are up":                      {up, up, 3, 0, true},
+		"one is down":                     {up, down, 3, 0, false},
+		"one is about to stop":            {up, stopping, 3, 0, false},
+		"one has not canceled its leave":  {up, leaving, 3, 0, false},
+		"enough are up":                   {up, up, 7, 2, true},
+		"a write needs more":              {up, up, 7, 3, false},
+		"no more will come":               {up, up, 3, 3, true},
+		"the one that is down is surplus": {up, down, 2, 0, true},
+		"the pod has its turn":            {stopping, down, 3, 0, true},
+		"the pods only forward":           {forwarding, forwarding, 3, 0, true},
+	} {
+		test.self.ID, test.third.ID = "app-0", "app-2"
+		cluster := &topology.Topology{
+			Nodes:    []*node{&test.self, {ID: "app-1", State: topology.NodeActive}, &test.third},
+			Config:   topology.Config{ReplicationFactor: 3},
+			Settings: topology.Settings{MinInSyncReplicas: test.minInSync},
+		}
+		if got := (podName{"app", 0}).mayAskForTurn(cluster, ordinals{0, test.wanted}); got != test.want {
+			t.Errorf("%s: the result is %t, want %t", name, got, test.want)
+		}
+	}
+}
+
 // The StatefulSet app wants one pod. The decision is that of app-2.
 func TestIsUninstalled(t *testing.T) {
 	type node = topology.Node

@@ -5,6 +5,7 @@ import (
 	"net/http"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -293,6 +294,45 @@ func TestCanceledLeave_PodsTakeTurns(t *testing.T) {
 	})
 }
 
+// While one of the three pods is down, the cluster seems too small ever to spare another.
+func TestCanceledLeave_PodsTakeTurnsInASmallCluster(t *testing.T) {
+	testSet(t, 3, func(t *testing.T, s *set) {
+		s.must(s.Node(0).Admin().Configure(t.Context(), clusterkit.Settings{MinInSyncReplicas: 2}))
+		s.writeDuring(0, func() {
+			surplus := s.shrink(1)
+			time.Sleep(2 * time.Second)
+			s.api.Scale(0, 3)
+			s.replaceAsTheyExit(20*time.Second, surplus...)
+		})
+		s.expectMembers(0, 1, 2)
+	})
+}
+
+// A move to new volumes is rolled back, so the leaves of all pods that have data are canceled.
+func TestCanceledLeave_PodsTakeTurnsAfterARollback(t *testing.T) {
+	testSet(t, 3, func(t *testing.T, s *set) {
+		const startup = 20 * time.Second
+		s.copyTime.Store(int64(10 * time.Minute))
+		s.api.Scale(3, 3)
+		s.deletePods(0, 1, 2)
+		s.createPods(3, 4, 5)
+		time.Sleep(startup)
+		s.api.Scale(0, 3)
+		s.deletePods(3, 4, 5)
+		old := []*container{s.App(0), s.App(1), s.App(2)}
+		time.AfterFunc(startup, s.speedUpCopies)
+		s.replaceAsTheyExit(startup, 0, 1, 2)
+		slices.SortFunc(old, func(a, b *container) int { return a.exitedAt.Compare(b.exitedAt) })
+		for i, c := range old[1:] {
+			if gap := c.exitedAt.Sub(old[i].exitedAt); gap < startup {
+				t.Errorf("a pod has exited %v after another, which was not back yet", gap)
+			}
+		}
+		s.awaitExit(time.Hour, 3, 4, 5)
+		s.expectMembers(0, 1, 2)
+	})
+}
+
 // The cluster has only two nodes when node-1 is wanted again, and a write needs both.
 func TestCanceledLeave_WaitsForThePodsThatHadLeft(t *testing.T) {
 	testSet(t, 3, func(t *testing.T, s *set) {
@@ -425,6 +465,18 @@ func TestLeave_HealthSaysThatNoNodeStays(t *testing.T) {
 		s.createPods(3, 4, 5)
 		s.awaitExit(time.Hour, 0, 1, 2)
 		s.expectMembers(3, 4, 5)
+	})
+}
+
+func TestLeave_HealthSaysThatACopyHangs(t *testing.T) {
+	testSet(t, 4, func(t *testing.T, s *set) {
+		s.copyTime.Store(int64(3 * time.Hour))
+		s.shrink(3)
+		time.Sleep(14 * time.Minute)
+		if s.Node(0).Health().Has(topology.ProblemLeaveBlocked) {
+			t.Fatal(s.problems(0))
+		}
+		s.expectBlockedLeave(0, "no copy has ended for 15 minutes")
 	})
 }
 

@@ -68,12 +68,15 @@ func (t *termination) awaitsSuccessor() bool {
 	return t.fate == fateLeave && !t.isPatient() && len(t.name.nodesThatStay(t.host.Topology(), t.wanted)) == 0
 }
 
-// turnEnd returns when a pod that restarts stops, even if the cluster cannot spare it.
+// hasTimeToWait reports whether a pod that restarts may spend its grace period on the wait for its turn.
 //
 // Suppose that seven pods become three, and then seven again. Four pods must now restart, one or two at a time, which
 // takes minutes. Their grace periods allow that. A node that has never been a member has no turn to wait for.
+func (t *termination) hasTimeToWait() bool { return t.hasBegunLeave() && t.wasMember }
+
+// turnEnd returns when a pod that restarts stops, even if the cluster cannot spare it.
 func (t *termination) turnEnd() time.Time {
-	if t.hasBegunLeave() && t.wasMember {
+	if t.hasTimeToWait() {
 		return t.lastCall
 	}
 	return t.since.Add(turnTimeout)
@@ -196,18 +199,11 @@ func (t *termination) takeTurn(ctx context.Context) (mayStop bool) {
 	ctx, cancel := t.untilTurnEnds(ctx)
 	defer cancel()
 	hasTurn := false
-	if t.cancelLeave(ctx) == nil && !t.awaitsNewPods() {
+	if t.cancelLeave(ctx) == nil && (!t.hasTimeToWait() || t.name.mayAskForTurn(t.host.Topology(), t.wanted)) {
 		canEverSpare := len(t.host.Topology().Nodes) >= topology.MinResilientNodes
 		hasTurn = t.node.PrepareRestart(ctx, longestDowntime) == nil || !canEverSpare
 	}
 	return hasTurn || !time.Now().Before(t.turnEnd())
-}
-
-// awaitsNewPods reports whether the leaves of other pods have made the cluster too small to spare a node, and the
-// StatefulSet is about to change that.
-func (t *termination) awaitsNewPods() bool {
-	const needed = topology.MinResilientNodes
-	return t.hasBegunLeave() && t.wasMember && len(t.host.Topology().Nodes) < needed && t.wanted.count >= needed
 }
 
 // advanceLeave gives the node the intent that it needs now. The node then drains and stops by itself, which ends ctx.
