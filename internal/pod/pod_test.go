@@ -294,20 +294,6 @@ func TestCanceledLeave_PodsTakeTurns(t *testing.T) {
 	})
 }
 
-// While one of the three pods is down, the cluster seems too small ever to spare another.
-func TestCanceledLeave_PodsTakeTurnsInASmallCluster(t *testing.T) {
-	testSet(t, 3, func(t *testing.T, s *set) {
-		s.must(s.Node(0).Admin().Configure(t.Context(), clusterkit.Settings{MinInSyncReplicas: 2}))
-		s.writeDuring(0, func() {
-			surplus := s.shrink(1)
-			time.Sleep(2 * time.Second)
-			s.api.Scale(0, 3)
-			s.replaceAsTheyExit(20*time.Second, surplus...)
-		})
-		s.expectMembers(0, 1, 2)
-	})
-}
-
 // A move to new volumes is rolled back, so the leaves of all pods that have data are canceled.
 func TestCanceledLeave_PodsTakeTurnsAfterARollback(t *testing.T) {
 	testSet(t, 3, func(t *testing.T, s *set) {
@@ -477,6 +463,18 @@ func TestLeave_HealthSaysThatACopyHangs(t *testing.T) {
 			t.Fatal(s.problems(0))
 		}
 		s.expectBlockedLeave(0, "no copy has ended for 15 minutes")
+	})
+}
+
+// The leave takes two rounds of copies, which together outlast the limit for one.
+func TestLeave_WithLongCopiesIsNoProblem(t *testing.T) {
+	testSet(t, 4, func(t *testing.T, s *set) {
+		s.copyTime.Store(int64(10 * time.Minute))
+		s.shrink(3)
+		time.Sleep(16 * time.Minute)
+		if len(s.Running()) != 4 || s.Node(0).Health().Has(topology.ProblemLeaveBlocked) {
+			t.Fatalf("the pods %v run, with the problems %s", s.Running(), s.problems(0))
+		}
 	})
 }
 

@@ -231,17 +231,18 @@ func TestLeavesStall(t *testing.T) {
 		before, after func(*cluster)
 		want          bool
 	}{
-		"nothing happens":        {idle, idle, true},
-		"the leave begins":       {drains, idle, false},
-		"the node only drains":   {drains, drains, false},
-		"the node is down":       {(*cluster).crashFollower, (*cluster).crashFollower, false},
-		"a move begins":          {idle, moves, false},
-		"a copy begins":          {idle, copies, false},
-		"it continues":           {copies, copies, true},
-		"it ends":                {copies, hasCopied, false},
-		"a replica goes":         {idle, hasDropped, false},
-		"a copy has failed":      {idle, func(c *cluster) { addLearner(c, "an error") }, true},
-		"its node has gone down": {idle, func(c *cluster) { copies(c); c.c.State = topology.NodeDown }, true},
+		"nothing happens":      {idle, idle, true},
+		"the leave begins":     {drains, idle, false},
+		"the node only drains": {drains, drains, false},
+		"the node is down":     {(*cluster).crashFollower, (*cluster).crashFollower, false},
+		"a move begins":        {idle, moves, false},
+		"a copy begins":        {idle, copies, false},
+		"it continues":         {copies, copies, true},
+		"it ends":              {copies, hasCopied, false},
+		"a replica goes":       {idle, hasDropped, false},
+		"another replaces it":  {idle, func(c *cluster) { c.follower.Node = "c" }, false},
+		"a copy fails":         {copies, func(c *cluster) { addLearner(c, "an error") }, false},
+		"its node goes down":   {copies, func(c *cluster) { copies(c); c.c.State = topology.NodeDown }, false},
 	} {
 		before, after := newHealthyCluster(), newHealthyCluster()
 		before.b.Intent, after.b.Intent = topology.IntentLeave, topology.IntentLeave
