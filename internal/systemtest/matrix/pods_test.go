@@ -2,6 +2,7 @@ package matrix
 
 import (
 	"context"
+	"fmt"
 	"net/http"
 	"slices"
 	"time"
@@ -90,13 +91,36 @@ func (s *statefulSet) runPod(node int) {
 func (s *statefulSet) scaleUp(added ...int) {
 	s.t.Helper()
 	s.want(append(s.cluster.Running(), added...))
+	s.createPods(added...)
+	s.awaitReady(added...)
+}
+
+func (s *statefulSet) createPods(nodes ...int) {
+	s.t.Helper()
 	s.beforeStart = s.preparePod
-	s.start(added...)
+	s.start(nodes...)
 	s.beforeStart = nil
-	for _, i := range added {
+	for _, i := range nodes {
 		s.runPod(i)
 	}
-	s.awaitReady(added...)
+}
+
+// replaceAsTheyExit creates the successor of each terminating pod when that pod has exited.
+func (s *statefulSet) replaceAsTheyExit(nodes ...int) {
+	s.t.Helper()
+	hasExited := func(i int) bool { return len(s.pods[i].exit) > 0 }
+	for len(nodes) > 0 {
+		s.await("a pod has had its turn", settleLimit, func() error {
+			if !slices.ContainsFunc(nodes, hasExited) {
+				return fmt.Errorf("the pods %v still wait", nodes)
+			}
+			return nil
+		})
+		next := nodes[slices.IndexFunc(nodes, hasExited)]
+		s.awaitExit(restartLimit, next)
+		s.createPods(next)
+		nodes = except(nodes, next)
+	}
 }
 
 // scaleDown signals the surplus pods, one shortly after the other.
@@ -151,6 +175,10 @@ func (s *statefulSet) bringBack(surplus []int, endOutage func()) {
 	s.scaleUp(surplus...)
 	s.settle()
 	endOutage()
+	s.expectStayAndLetLeave(surplus)
+}
+
+func (s *statefulSet) expectStayAndLetLeave(surplus []int) {
 	for _, i := range surplus {
 		s.expect(s.topology().Node(nodeID(i)).Intent == topology.IntentNone, "%s stays", nodeID(i))
 	}
@@ -193,10 +221,12 @@ func podsReturnWhileLeaving(w *world) {
 	time.Sleep(time.Second) // No node leaves within two seconds.
 	w.expect(w.topology().Node(nodeID(surplus[0])).Intent == topology.IntentLeave, "the pods are leaving")
 
-	endOutage := w.outage("Kubernetes has deleted the pods, and creates new ones only when they have exited")
+	// Kubernetes has deleted the pods, so they must restart. They take turns, and no call fails.
 	s.want(all)
-	s.awaitExit(restartLimit, surplus...)
-	s.bringBack(surplus, endOutage)
+	s.replaceAsTheyExit(surplus...)
+	s.copies.areSlow.Store(false)
+	s.settle()
+	s.expectStayAndLetLeave(surplus)
 }
 
 func podsScaleInWithoutAPI(w *world) {
