@@ -34,8 +34,8 @@ const (
 var mutations = []mutation{
 	{
 		defect: "a node waits for a stalled log",
-		edits:  []edit{{"internal/util/guard/queue.go", "time.After(callTimeout)", "time.After(time.Hour)"}},
-		cell:   "tables/stalled-log-hang/3-nodes", symptom: "waiting until",
+		edits:  []edit{{"internal/util/guard/queue.go", "time.After(callTimeout)", "time.After(time.Second)"}},
+		cell:   "tables/stalled-log-hang/3-nodes", symptom: "a caller waits at most 10 ms",
 	},
 	{
 		defect: "a method that fails has changed the value of the next one",

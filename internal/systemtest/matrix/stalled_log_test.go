@@ -4,6 +4,9 @@ import (
 	"context"
 	"log/slog"
 	"sync/atomic"
+	"time"
+
+	"github.com/skshohagmiah/clusterkit/internal/tablehost"
 )
 
 // stalledLogs are events in which nothing reads the logs of the nodes, as when a log driver blocks.
@@ -21,16 +24,24 @@ func unread(play func(*world)) func(*world) {
 		w.logStall.Store(stall)
 		defer close(stall.resumed)
 		defer w.logStall.Store(nil)
+		// The first record makes its caller wait. Virtual time would stop if that caller held a mutex for which another
+		// goroutine waits, so the test logs that record itself.
+		for _, i := range w.cluster.Running() {
+			began := time.Now()
+			tablehost.Of(w.cluster.Node(i)).Logger().Info("the log stalls", "at", w.now().String())
+			w.expect(time.Since(began) <= 10*time.Millisecond, "a caller waits at most 10 ms for the log")
+		}
+		stall.hasRecords.Store(false)
 		play(w)
 		w.settle()
 		w.expectService()
-		w.expect(stall.hasBlocked.Load(), "a node has tried to log")
+		w.expect(stall.hasRecords.Load(), "a node has tried to log")
 	}
 }
 
 type logStall struct {
 	resumed    chan struct{}
-	hasBlocked atomic.Bool
+	hasRecords atomic.Bool
 }
 
 // stallingHandler blocks during a stall. It then takes the level Info too, as a program's handler usually does.
@@ -40,12 +51,15 @@ type stallingHandler struct {
 }
 
 func (h stallingHandler) Enabled(ctx context.Context, level slog.Level) bool {
-	return (level >= slog.LevelInfo && h.stall.Load() != nil) || h.Handler.Enabled(ctx, level)
+	if stall := h.stall.Load(); stall != nil && level >= slog.LevelInfo {
+		stall.hasRecords.Store(true)
+		return true
+	}
+	return h.Handler.Enabled(ctx, level)
 }
 
 func (h stallingHandler) Handle(ctx context.Context, record slog.Record) error {
 	if stall := h.stall.Load(); stall != nil {
-		stall.hasBlocked.Store(true)
 		<-stall.resumed
 	}
 	if !h.Handler.Enabled(ctx, record.Level) {
