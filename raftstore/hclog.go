@@ -69,7 +69,9 @@ func (r *raftSink) Accept(_ string, level hclog.Level, msg string, args ...any) 
 			}
 		}
 	}
-	r.logger.Log(context.Background(), outLevel, msg, args...)
+	ctx, cancel := context.WithCancel(context.Background())
+	cancel() // hclog holds a mutex that all of Raft shares, so do not wait for the record; see guard.Logger.
+	r.logger.Log(ctx, outLevel, msg, args...)
 }
 
 // aboutStoppedPeer reports whether a warning concerns a peer that is expected to be unreachable.

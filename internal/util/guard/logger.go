@@ -12,6 +12,7 @@ const maxQueuedRecords = 1024
 
 // Logger returns a logger that writes to the application's logger through a queue, which the caller must flush when it
 // stops. Only the handler's Enabled method runs on the goroutine that logs. A fault of the handler loses one record.
+// A caller whose context is done does not wait for its record.
 func Logger(l *slog.Logger) (*slog.Logger, *Queue) {
 	queue := &Queue{Limit: maxQueuedRecords, OnDropped: func(count int) {
 		l.Warn("log records were dropped, because the logger was stalled or too slow", "count", count)
@@ -41,9 +42,9 @@ func (h handler) Handle(ctx context.Context, record slog.Record) error {
 	for attr := range record.Attrs {
 		copied.AddAttrs(detach(attr))
 	}
-	h.queue.Call(func() {
+	h.queue.call(ctx.Done(), func() {
 		if next := h.derived(); next.Enabled(ctx, copied.Level) {
-			_ = next.Handle(ctx, copied) // Package slog ignores this error too.
+			_ = next.Handle(context.WithoutCancel(ctx), copied) // Package slog ignores this error too.
 		}
 	})
 	return nil

@@ -82,6 +82,20 @@ func TestLogger_StallDelaysOneCallerAndDropsTheExcess(t *testing.T) {
 	})
 }
 
+func TestLogger_QueuesWithoutAWaitIfTheContextIsDone(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		logger, queue, p := newStalledLog()
+		ctx, cancel := context.WithCancel(t.Context())
+		cancel()
+		took := timeOf(func() { logger.InfoContext(ctx, "first") })
+		close(p.resumed)
+		queue.Flush()
+		if took != 0 || !slices.Equal(p.lines, []string{"first"}) {
+			t.Errorf("the caller waited %v, and the log has %q, want no wait and the record", took, p.lines)
+		}
+	})
+}
+
 func TestLogger_KeepsTheValuesOfAQueuedRecord(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		logger, queue, p := newStalledLog()

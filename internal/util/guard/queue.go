@@ -43,13 +43,16 @@ type queuedCall struct {
 
 // Call adds f to the queue, and waits up to 10 ms until it has run, unless the queue is behind. A program that exits
 // right after a log call thus usually keeps the record.
-func (q *Queue) Call(f func()) {
+func (q *Queue) Call(f func()) { q.call(nil, f) }
+
+func (q *Queue) call(stopWaiting <-chan struct{}, f func()) {
 	done := q.add(f)
 	if done == nil {
 		return
 	}
 	select {
 	case <-done:
+	case <-stopWaiting:
 	case <-time.After(callTimeout):
 		q.mu.Lock()
 		defer q.mu.Unlock()
