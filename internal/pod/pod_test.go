@@ -466,9 +466,11 @@ func TestLeave_HealthSaysThatACopyHangs(t *testing.T) {
 	})
 }
 
-// The leave takes two rounds of copies, which together outlast the limit for one.
+// Two rounds of copies together outlast the limit for one. The placement depends on the order of the joins, so by
+// default one round can be enough. If each of three nodes receives one copy at a time, six copies need two or more.
 func TestLeave_WithLongCopiesIsNoProblem(t *testing.T) {
 	testSet(t, 4, func(t *testing.T, s *set) {
+		s.must(s.Node(0).Admin().Configure(t.Context(), clusterkit.Settings{NodeCopies: 1}))
 		s.copyTime.Store(int64(10 * time.Minute))
 		s.shrink(3)
 		time.Sleep(16 * time.Minute)
