@@ -5,6 +5,7 @@ import (
 	"net/url"
 	"os"
 	"regexp"
+	"slices"
 	"strings"
 	"unicode"
 
@@ -30,6 +31,9 @@ var (
 	// base64Word matches long words in the alphabets of base64, which include those of base32 and hexadecimal.
 	base64Word = regexp.MustCompile(`[A-Za-z0-9+/_-]{22,}=?`)
 	hexDigits  = regexp.MustCompile(`[0-9a-fA-F]{32,}`)
+	// pemBody matches the content of a key's file, and pemLine each line of that, including the short last one.
+	pemBody = regexp.MustCompile(`-----BEGIN [^-]+-----[^-]+`)
+	pemLine = regexp.MustCompile(`[A-Za-z0-9+/]{8,}`)
 )
 
 // containsSecret reports whether any part of arg is a cluster's secret, with or without its final "=".
@@ -44,9 +48,13 @@ func containsSecret(arg string) bool {
 	return false
 }
 
-// possibleCredentials returns the parts of arg that look random, as tokens and keys do and names and paths do not.
+// possibleCredentials returns the secrets and PEM keys in arg, and the parts that look random, as tokens do and names
+// and paths do not.
 func possibleCredentials(arg string) []string {
 	found := hexDigits.FindAllString(arg, -1)
+	for _, body := range pemBody.FindAllString(arg, -1) {
+		found = append(found, pemLine.FindAllString(body, -1)...)
+	}
 	for _, word := range base64Word.FindAllString(arg, -1) {
 		capitals := 0
 		for _, r := range word {
@@ -56,17 +64,28 @@ func possibleCredentials(arg string) []string {
 		}
 		// Two fifths of random base64 are capitals. A flag such as --a-long-name-of-a-flag= has none.
 		isPadded := strings.HasSuffix(word, "=") && capitals > 0
-		if isPadded || 5*capitals >= len(word) {
+		if isPadded || 5*capitals >= len(word) || containsSecret(word) {
 			found = append(found, strings.Trim(word, "-=")) // The parser treats these characters as syntax.
 		}
 	}
 	return found
 }
 
-// hideCredentials returns a writer that replaces the possible credentials in args and in CLUSTERKIT_ADDR, including
-// that of CLUSTERKIT_TOKEN. It finds a word only within one Write.
+// flagVariables returns the values of the environment variables that stand for flags, except that for the token.
+func flagVariables() (values []string) {
+	for _, variable := range os.Environ() {
+		name, value, _ := strings.Cut(variable, "=")
+		if name == "CLUSTER_SECRET_FILE" || (strings.HasPrefix(name, "CLUSTERKIT_") && name != "CLUSTERKIT_TOKEN") {
+			values = append(values, value)
+		}
+	}
+	return values
+}
+
+// hideCredentials returns a writer that replaces the possible credentials in args and in the variables for flags,
+// including that of CLUSTERKIT_TOKEN. It finds a word only within one Write.
 func hideCredentials(w io.Writer, args []string) io.Writer {
-	line := strings.Join(args, " ") + " " + os.Getenv("CLUSTERKIT_ADDR")
+	line := strings.Join(slices.Concat(args, flagVariables()), " ")
 	words := possibleCredentials(line)
 	if token := os.Getenv("CLUSTERKIT_TOKEN"); len(token) >= minHiddenChars && strings.Contains(line, token) {
 		words = append(words, token)

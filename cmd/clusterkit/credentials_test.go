@@ -1,6 +1,8 @@
 package main
 
 import (
+	"bytes"
+	"os"
 	"slices"
 	"strings"
 	"testing"
@@ -93,11 +95,42 @@ func TestRun_HidesATokenOfAnyForm(t *testing.T) {
 	}
 }
 
-func TestRun_HidesASecretInTheAddressVariable(t *testing.T) {
-	misplaced := testSecret()
-	t.Setenv("CLUSTERKIT_ADDR", misplaced)
-	if _, out, stderr := runCLI(t.Context(), "status"); stderr == "" || revealsPartOf(out+stderr, misplaced) {
-		t.Errorf("output %q", out+stderr)
+// CI systems pass credentials in variables, so a variable for a path easily gets the file's content instead.
+func TestRun_HidesCredentialsInEveryVariable(t *testing.T) {
+	parser, err := newParser(nil, nil)
+	if err != nil {
+		t.Fatal(err)
+	}
+	command, err := parser.Parse([]string{"status"})
+	if err != nil {
+		t.Fatal(err)
+	}
+	_, caFile := saveOutput(t, "keys", "show", "ca", "--secret-file", saveText(t, testSecret()))
+	// These two have too few capitals to look random, as happens by chance.
+	plainSecret := secret.Encode([secret.RandomBytes]byte(bytes.Repeat([]byte("\x69\xb7\x1d"), secret.RandomBytes)))
+	plainKey := strings.Repeat("ghij", 16) + "\n" + strings.Repeat("wxyz", 4)
+	for value, confidential := range map[string]string{
+		testSecret():                         testSecret(),
+		strings.TrimSuffix(plainSecret, "="): plainSecret,
+		"-----BEGIN A KEY-----\n" + plainKey + "\n-----END A KEY-----\n": plainKey,
+	} {
+		for _, flag := range command.Flags() {
+			for _, variable := range flag.Envs {
+				t.Run(variable, func(t *testing.T) {
+					t.Setenv("CLUSTERKIT_ADDR", "127.0.0.1:1")
+					if variable == "CLUSTERKIT_CERT" || variable == "CLUSTERKIT_KEY" { // Alone, neither is read.
+						t.Setenv("CLUSTERKIT_CA", caFile)
+						t.Setenv("CLUSTERKIT_CERT", os.DevNull)
+						t.Setenv("CLUSTERKIT_KEY", os.DevNull)
+					}
+					t.Setenv(variable, value)
+					_, out, stderr := runCLI(t.Context(), "status")
+					if stderr == "" || revealsPartOf(out+stderr, confidential) {
+						t.Errorf("output %q", out+stderr)
+					}
+				})
+			}
+		}
 	}
 }
 
