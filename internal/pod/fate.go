@@ -108,19 +108,24 @@ func (p podName) nodesThatStay(t *topology.Topology, wanted ordinals) (ids []str
 // That call accepts downtime if too few nodes are up to avoid it. Suppose that three pods must restart, that a write
 // needs two, and that app-2 is down. The cluster would let app-1 stop, because two nodes can never spare one. But the
 // StatefulSet will bring app-2 back. So the pod first waits until enough other nodes are up, or all that it can expect.
-// A pod that waits counts as up, so pods never wait for each other.
+// A pod that waits counts as up, so pods never wait for each other. Nothing more is expected of a pod that is up, but
+// that an operator has drained.
 func (p podName) mayAskForTurn(t *topology.Topology, wanted ordinals) bool {
-	others := 0
+	others, expected := 0, wanted.count-1
 	for _, n := range t.Nodes {
 		switch name, _ := parsePodName(n.ID); {
 		case name == p && (n.RestartTTL != 0 || n.ForwardOnly):
 			return true // It has its turn already, or its StatefulSet keeps no replicas.
-		case name != p && !p.isUnwanted(n, wanted) && n.CanKeepReplicas() && n.Stays():
+		case name == p || p.isUnwanted(n, wanted) || !n.Stays():
+			continue
+		case n.CanKeepReplicas():
 			others++
+		case name.set == p.set && n.Intent == topology.IntentDrain:
+			expected--
 		}
 	}
 	enough := max(topology.MinResilientNodes-1, t.EventualMinInSync())
-	return others >= min(enough, wanted.count-1)
+	return others >= min(enough, expected)
 }
 
 // isUninstalled reports whether a pod should give up its leave, or its wait for a turn. staying is the result of

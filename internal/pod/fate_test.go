@@ -90,6 +90,8 @@ func TestMayAskForTurn(t *testing.T) {
 	up, down := node{State: topology.NodeActive}, node{State: topology.NodeDown}
 	stopping := node{State: topology.NodeActive, RestartTTL: time.Minute}
 	leaving := node{State: topology.NodeActive, Intent: topology.IntentLeave}
+	drained := node{State: topology.NodeActive, Intent: topology.IntentDrain}
+	drainedAndDown := node{State: topology.NodeDown, Intent: topology.IntentDrain}
 	forwarding := node{State: topology.NodeActive, ForwardOnly: true}
 	for name, test := range map[string]struct {
 		self, third       node
@@ -100,6 +102,9 @@ func TestMayAskForTurn(t *testing.T) {
 		"one is down":                     {up, down, 3, 0, false},
 		"one is about to stop":            {up, stopping, 3, 0, false},
 		"one has not canceled its leave":  {up, leaving, 3, 0, false},
+		"an operator has drained one":     {up, drained, 3, 0, true},
+		"the drained one is down":         {up, drainedAndDown, 3, 0, false},
+		"another will come":               {up, drained, 4, 0, false},
 		"enough are up":                   {up, up, 7, 2, true},
 		"a write needs more":              {up, up, 7, 3, false},
 		"no more will come":               {up, up, 3, 3, true},
