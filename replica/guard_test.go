@@ -189,3 +189,30 @@ func TestApplicationStalls_DelayNoRequest(t *testing.T) {
 		l.Await(time.Second, "OnPossibleLoss has had both calls", func() bool { return losses.Load() == 2 })
 	})
 }
+
+// slowExporter takes longer for each span than a call waits for it.
+type slowExporter struct{ sdktrace.SpanProcessor }
+
+func (e slowExporter) OnEnd(span sdktrace.ReadOnlySpan) {
+	time.Sleep(15 * time.Millisecond)
+	e.SpanProcessor.OnEnd(span)
+}
+
+func TestClientClose_WaitsForQueuedSpans(t *testing.T) {
+	config := apiConfig{declare: func(node *clusterkit.ClusterKit) { New[int](node, "jobs", Options{}) }}
+	runAPI(t, config, func(l *apiLab) {
+		const calls = 20
+		spans := tracetest.NewSpanRecorder()
+		provider := sdktrace.NewTracerProvider(sdktrace.WithSpanProcessor(slowExporter{spans}))
+		traced := l.NewClient(client.WithTracerProvider(provider))
+		jobs, err := Dial[int](traced, "jobs", Options{})
+		must(l.T, err)
+		for i := range calls {
+			must(l.T, jobs.Set(l.ctx, fmt.Sprint(i), i))
+		}
+		must(l.T, traced.Close())
+		if ended := len(spans.Ended()); ended != calls {
+			l.T.Errorf("%d spans have ended, want %d", ended, calls)
+		}
+	})
+}

@@ -55,8 +55,9 @@ func (db *DB) Router() *router.Router { return db.router }
 // Watches returns the watches of all tables.
 func (db *DB) Watches() *watch.Set { return db.watches }
 
-// Close fails all calls and waits for the router's tasks. The error is always nil.
+// Close fails all calls. It waits for the router's tasks, and up to 1 s for queued spans. The error is always nil.
 func (db *DB) Close() error {
 	db.router.Tasks().Close()
+	db.router.Tracer().Flush()
 	return nil
 }

@@ -300,6 +300,7 @@ func (s *Service) Run(ctx context.Context) error {
 	s.awaitMethods()
 	s.possibleLosses.Flush()
 	s.router.Tracer().Flush()
+	s.undeclaredDB.Router().Tracer().Flush()
 	return errors.Join(err, reconcileErr)
 }
 

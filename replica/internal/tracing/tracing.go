@@ -58,7 +58,7 @@ func (t *Tracer) SetProvider(provider trace.TracerProvider) {
 	}
 }
 
-// Flush waits up to a second until all spans have ended. Call it when the node stops.
+// Flush waits up to a second until all spans have ended. Call it when the node or the client stops.
 func (t *Tracer) Flush() {
 	if tracer := t.tracer.Load(); tracer != nil {
 		tracer.ends.Flush()
