@@ -1,16 +1,21 @@
 package raftstore
 
 import (
+	"bufio"
 	"bytes"
 	"errors"
+	"io"
 	"log/slog"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/hashicorp/go-hclog"
 	"github.com/hashicorp/raft"
 
+	"github.com/skshohagmiah/clusterkit/internal/testutil/bubble"
 	"github.com/skshohagmiah/clusterkit/internal/transport/netutil"
+	"github.com/skshohagmiah/clusterkit/internal/util/guard"
 )
 
 func TestRaftLog_WarnsOnlyOfUnexpectedFailures(t *testing.T) {
@@ -34,6 +39,23 @@ func TestRaftLog_WarnsOnlyOfUnexpectedFailures(t *testing.T) {
 			t.Errorf("%+v: logged %q", tc, out.String())
 		}
 	}
+}
+
+// Raft logs on its main loop, where even a wait of 10 ms can cost a short lease.
+func TestRaftLog_DoesNotWaitForAStalledLog(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		reader, writer := io.Pipe()
+		defer reader.Close()
+		logger, _ := guard.Logger(slog.New(slog.NewTextHandler(writer, nil)))
+		began := time.Now()
+		newRaftLogger(logger, nil, nil).Error("a failure")
+		if waited := time.Since(began); waited != 0 {
+			t.Errorf("Raft has waited for %v", waited)
+		}
+		if line, err := bufio.NewReader(reader).ReadString('\n'); !strings.Contains(line, "a failure") {
+			t.Errorf("the log has %q, with the error %v", line, err)
+		}
+	})
 }
 
 func TestRaftLog_ForwardsToSlog(t *testing.T) {
