@@ -83,9 +83,14 @@ func flagVariables() (values []string) {
 }
 
 // hideCredentials returns a writer that replaces the possible credentials in args and in the variables for flags,
-// including that of CLUSTERKIT_TOKEN. It finds a word only within one Write.
+// including that of CLUSTERKIT_TOKEN. The path of an existing file is no credential, even if it has many capitals.
+// The writer finds a word only within one Write.
 func hideCredentials(w io.Writer, args []string) io.Writer {
-	line := strings.Join(slices.Concat(args, flagVariables()), " ")
+	isFile := func(path string) bool {
+		_, err := os.Stat(path)
+		return err == nil
+	}
+	line := strings.Join(slices.DeleteFunc(slices.Concat(args, flagVariables()), isFile), " ")
 	words := possibleCredentials(line)
 	if token := os.Getenv("CLUSTERKIT_TOKEN"); len(token) >= minHiddenChars && strings.Contains(line, token) {
 		words = append(words, token)

@@ -3,6 +3,7 @@ package main
 import (
 	"bytes"
 	"os"
+	"path/filepath"
 	"slices"
 	"strings"
 	"testing"
@@ -144,5 +145,16 @@ func TestRun_QuotesOrdinaryMistakes(t *testing.T) {
 		if _, _, stderr := runCLI(t.Context(), args...); !strings.Contains(stderr, args[len(args)-1]) {
 			t.Errorf("%q: the error %q does not quote the mistake", args, stderr)
 		}
+	}
+}
+
+func TestRun_DoesNotHideThePathOfAFile(t *testing.T) {
+	dir := filepath.Join(t.TempDir(), "a.b", "ACME", "PLATFORM", "clusterkit")
+	if err := os.MkdirAll(dir, 0o700); err != nil {
+		t.Fatal(err)
+	}
+	t.Setenv("CLUSTERKIT_CA", dir)
+	if _, _, stderr := runCLI(t.Context(), "drain"); stderr == "" || strings.Contains(stderr, hiddenWord) {
+		t.Errorf("the error is %q", stderr)
 	}
 }
