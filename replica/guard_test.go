@@ -5,6 +5,8 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
+	"net/http"
+	"net/http/httptest"
 	"runtime"
 	"sync/atomic"
 	"testing"
@@ -213,6 +215,37 @@ func TestClientClose_WaitsForQueuedSpans(t *testing.T) {
 		must(l.T, traced.Close())
 		if ended := len(spans.Ended()); ended != calls {
 			l.T.Errorf("%d spans have ended, want %d", ended, calls)
+		}
+	})
+}
+
+// A node traces the HTTP requests for tables that it does not declare in a second queue.
+func TestStop_WaitsOneSecondForAllQueuedSpans(t *testing.T) {
+	var resumed chan struct{}
+	config := apiConfig{
+		adjust: func(o *clusterkit.Options) {
+			if o.NodeID == "node-1" {
+				resumed = make(chan struct{})
+				exporter := stalledExporter{tracetest.NewSpanRecorder(), resumed}
+				o.TracerProvider = sdktrace.NewTracerProvider(sdktrace.WithSpanProcessor(exporter))
+			}
+		},
+		declare: func(node *clusterkit.ClusterKit) {
+			if node.GetMyNodeID() == "node-3" {
+				New[int](node, "jobs", Options{})
+			}
+		},
+	}
+	runAPI(t, config, func(l *apiLab) {
+		defer close(resumed)
+		for i := range 20 {
+			request := httptest.NewRequest(http.MethodGet, fmt.Sprint("http://localhost/tables/jobs/keys?key=", i), nil)
+			l.kit(1).Handler().ServeHTTP(httptest.NewRecorder(), request)
+		}
+		began := time.Now()
+		l.Stop(1)
+		if took := time.Since(began); took < time.Second || took >= 2*time.Second {
+			l.T.Errorf("Stop took %v, want a little over a second", took)
 		}
 	})
 }

@@ -298,10 +298,17 @@ func (s *Service) Run(ctx context.Context) error {
 	s.closeListeners()
 	s.tasks.Close() // It waits for the reconcilers and the state machines.
 	s.awaitMethods()
-	s.possibleLosses.Flush()
-	s.router.Tracer().Flush()
-	s.undeclaredDB.Router().Tracer().Flush()
+	s.flushQueues()
 	return errors.Join(err, reconcileErr)
+}
+
+// flushQueues waits for the queued calls of the program's code. The queues share one second.
+func (s *Service) flushQueues() {
+	var flushes sync.WaitGroup
+	flushes.Go(s.possibleLosses.Flush)
+	flushes.Go(s.router.Tracer().Flush)
+	flushes.Go(s.undeclaredDB.Router().Tracer().Flush)
+	flushes.Wait()
 }
 
 // accept serves the connections of a listener until it is closed.
