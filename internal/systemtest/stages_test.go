@@ -383,8 +383,8 @@ func (c exposedCluster) flood(p port, count int, enter func(net.Conn) error) []n
 	conns := make([]net.Conn, count)
 	for i := range conns {
 		conns[i] = c.dial(p)
-		if err := enter(conns[i]); errors.Is(err, errors.ErrUnsupported) {
-			c.t.Skip(err)
+		if err := enter(conns[i]); errors.Is(err, errOtherCipher) {
+			c.t.Skip(err) // The CPU decides this: crypto/tls has no setting for the ciphers of TLS 1.3.
 		} else if err != nil {
 			c.t.Fatalf("connection %d: %v", i, err)
 		}
@@ -487,6 +487,9 @@ func pauseWithUnusedCertificate(conn net.Conn) error {
 	return certstest.PauseAfterChain(conn, chain...)
 }
 
+var errOtherCipher = errors.New("this CPU has no AES instructions, so crypto/tls uses ChaCha20, " +
+	"which the standard library does not export")
+
 // pauseInLateMessage completes the handshake, and then begins another of its messages. crypto/tls has no call for
 // that, so this function encrypts the records itself, as in sections 5.2 and 7.3 of RFC 8446.
 func pauseInLateMessage(conn net.Conn) error {
@@ -494,8 +497,8 @@ func pauseInLateMessage(conn net.Conn) error {
 	if err := client.Handshake(); err != nil {
 		return err
 	}
-	if client.ConnectionState().CipherSuite != tls.TLS_AES_128_GCM_SHA256 {
-		return fmt.Errorf("%w: without AES instructions, crypto/tls chooses another cipher", errors.ErrUnsupported)
+	if client.ConnectionState().CipherSuite == tls.TLS_CHACHA20_POLY1305_SHA256 {
+		return errOtherCipher
 	}
 	_, logged, _ := strings.Cut(client.keyLog.String(), "CLIENT_TRAFFIC_SECRET_0")
 	trafficSecret, err := hex.DecodeString(strings.Fields(logged)[1])
