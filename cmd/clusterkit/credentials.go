@@ -48,8 +48,8 @@ func containsSecret(arg string) bool {
 	return false
 }
 
-// possibleCredentials returns the secrets and PEM keys in arg, and the parts that look random, as tokens do and names
-// and paths do not.
+// possibleCredentials returns the secrets and PEM keys in arg. It also returns the parts that look random, because
+// those may be tokens.
 func possibleCredentials(arg string) []string {
 	found := hexDigits.FindAllString(arg, -1)
 	for _, body := range pemBody.FindAllString(arg, -1) {
@@ -71,7 +71,8 @@ func possibleCredentials(arg string) []string {
 	return found
 }
 
-// flagVariables returns the values of the environment variables that stand for flags, except that for the token.
+// flagVariables returns the values of CLUSTER_SECRET_FILE and of all CLUSTERKIT_ variables, which covers those that set
+// flags. It omits CLUSTERKIT_TOKEN, where a token belongs.
 func flagVariables() (values []string) {
 	for _, variable := range os.Environ() {
 		name, value, _ := strings.Cut(variable, "=")

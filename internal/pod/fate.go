@@ -108,8 +108,8 @@ func (p podName) nodesThatStay(t *topology.Topology, wanted ordinals) (ids []str
 // That call accepts downtime if too few nodes are up to avoid it. Suppose that three pods must restart, that a write
 // needs two, and that app-2 is down. The cluster would let app-1 stop, because two nodes can never spare one. But the
 // StatefulSet will bring app-2 back. So the pod first waits until enough other nodes are up, or all that it can expect.
-// A pod that waits counts as up, so pods never wait for each other. Nothing more is expected of a pod that is up, but
-// that an operator has drained.
+// A pod that waits counts as up, so pods never wait for each other. A pod that an operator has drained will never
+// count, so the wait for it ends as soon as it is up.
 func (p podName) mayAskForTurn(t *topology.Topology, wanted ordinals) bool {
 	others, expected := 0, wanted.count-1
 	for _, n := range t.Nodes {
