@@ -67,7 +67,7 @@ type Options struct {
 	PrimaryOnly bool
 	// OnPossibleLoss is called on the new primary after a failover that may have lost writes of this
 	// PrimaryOnly table. The argument is the partition's index. The calls run one at a time, and the table
-	// serves without waiting for them.
+	// serves without waiting for them. A node that stops waits 1 s for the remaining calls, and then drops them.
 	OnPossibleLoss func(partition int)
 }
 

@@ -9,7 +9,7 @@ const (
 	// callTimeout is how long Queue.Call waits. A write to a file or a pipe needs microseconds, and the shortest lease
 	// survives this delay.
 	callTimeout = 10 * time.Millisecond
-	// flushTimeout is how long Queue.Flush waits. With the last calls before it, a stop is at most a second longer.
+	// flushTimeout is how long Queue.Flush waits. With the last calls before it, one queue delays a stop by 1 s.
 	flushTimeout = time.Second - 2*callTimeout
 )
 
