@@ -237,14 +237,12 @@ func (r *Registration) Submit(ctx context.Context) error {
 }
 
 // refreshLeaveRequest updates leaveRequested from the node's latest record.
-// After a restart, that record may exist only in unapplied log entries.
+// After a restart, that record may exist only in unapplied log entries, or in a snapshot that is not published yet.
 func (r *Registration) refreshLeaveRequest() {
 	m := r.Member
 	r.unapplied.Refresh(m.Store)
-	if n, ok := r.unapplied.ByUUID[m.Self.UUID]; ok {
+	if n := cmp.Or(r.unapplied.ByUUID[m.Self.UUID], m.Store.Topology().NodeByUUID(m.Self.UUID)); n != nil {
 		r.leaveRequested = n.Intent == topology.IntentLeave && !m.identity.LeftSince(n.Incarnation)
-	} else if n := m.Ownership.Topology().NodeByUUID(m.Self.UUID); n != nil {
-		r.leaveRequested = n.Intent == topology.IntentLeave
 	}
 }
 

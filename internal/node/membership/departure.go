@@ -88,9 +88,10 @@ func (d *Departure) Next(o DepartureObservation) DepartureAction {
 	return DepartureRemoveRecord
 }
 
-// IsDrainedToLeave reports whether the node is active, was asked to leave, and holds no replicas.
+// IsDrainedToLeave reports whether this process is active, was asked to leave, and holds no replicas.
+// The record of an earlier process does not count, because a node that replays its log passes through its old leaves.
 func IsDrainedToLeave(t *topology.Topology, self *topology.Node) bool {
 	n := t.Node(self.ID)
-	return n != nil && n.UUID == self.UUID && n.Intent == topology.IntentLeave &&
-		n.State == topology.NodeActive && !t.HasReplicas(n.ID)
+	return WasRegistered(t, self) && n.State == topology.NodeActive && n.Intent == topology.IntentLeave &&
+		!t.HasReplicas(n.ID)
 }

@@ -52,3 +52,28 @@ func TestDeparture_Next(t *testing.T) {
 		}
 	}
 }
+
+// A restarted node replays its log, and sees only some of the versions. Here it has left and joined again before.
+func TestDeparture_IgnoresTheLeaveOfAnEarlierProcess(t *testing.T) {
+	record := func(incarnation uint64, intent topology.NodeIntent) *topology.Node {
+		return &topology.Node{ID: "a", UUID: "u", Incarnation: incarnation, State: topology.NodeActive, Intent: intent}
+	}
+	self := record(3, topology.IntentNone)
+	var d Departure
+	for i, step := range []struct {
+		nodes []*topology.Node
+		want  DepartureAction
+	}{
+		{[]*topology.Node{record(1, topology.IntentLeave)}, DepartureStay},
+		{nil, DepartureStay},
+		{[]*topology.Node{record(2, topology.IntentNone)}, DepartureStay},
+		{[]*topology.Node{record(3, topology.IntentLeave)}, DepartureWait},
+		{nil, DepartureExit},
+	} {
+		current := &topology.Topology{Nodes: step.nodes}
+		observation := DepartureObservation{Record: current.Node(self.ID), Drained: IsDrainedToLeave(current, self)}
+		if got := d.Next(observation); got != step.want {
+			t.Errorf("step %d: got action %d, want %d", i, got, step.want)
+		}
+	}
+}

@@ -12,6 +12,7 @@ import (
 
 	"github.com/skshohagmiah/clusterkit"
 	"github.com/skshohagmiah/clusterkit/internal/topology"
+	"github.com/skshohagmiah/clusterkit/raftstore"
 	"github.com/skshohagmiah/clusterkit/raftstore/fsm"
 )
 
@@ -202,5 +203,92 @@ func testAnnounceRestartOneNodeAtATime(t *testing.T, c *cluster) {
 	})
 	if err := refused.Operator.AnnounceRestart(ctx, time.Minute); err != nil {
 		t.Errorf("AnnounceRestart after the first node returned: %v", err)
+	}
+}
+
+// snapshotWhileDrained asks node-3 to leave, and makes it take a Raft snapshot after its last replica has moved. Each
+// later process of node-3 therefore starts with a topology in which it is about to leave.
+func snapshotWhileDrained(t *testing.T, c *cluster) {
+	t.Helper()
+	c.set(2, func(o *clusterkit.Options) { o.Withdraw = 5 * time.Second })
+	nodes := c.form(3)
+	first, leaving := nodes[0], nodes[2]
+	leave := fsm.SetIntent{Node: "node-3", Intent: topology.IntentLeave}
+	if err := first.Operator.Operate(t.Context(), leave); err != nil {
+		t.Fatal(err)
+	}
+	isDrained := func(topo *topology.Topology) bool { return !topo.HasReplicas("node-3") }
+	awaitTopology(t, leaving, "node-3 to be empty", isDrained)
+	drainedAt := leaving.Topology().Version
+	large := fsm.PutData{Key: "large", Value: make([]byte, topology.MaxDataValue)}
+	if err := first.Operator.Operate(t.Context(), large); err != nil {
+		t.Fatal(err)
+	}
+	awaitCondition(t, "a snapshot", func() bool { return leaving.Consensus().SnapshotIndex > drainedAt })
+}
+
+// awaitLeft checks that a node ends because it has left its cluster.
+func awaitLeft(t *testing.T, n *Node) {
+	t.Helper()
+	select {
+	case <-n.Done():
+	case <-time.After(waitTimeout):
+	}
+	if err := n.Err(); !errors.Is(err, clusterkit.ErrLeft) {
+		t.Fatalf("%s has the error %v, want ErrLeft", n.ID(), err)
+	}
+}
+
+// TestLeave_IsNotRepeatedFromTheLog checks that a node that has joined again ignores its earlier leave, which it passes
+// through whenever it replays its Raft log.
+func TestLeave_IsNotRepeatedFromTheLog(t *testing.T) {
+	run(t, func(t *testing.T, c *cluster) {
+		snapshotWhileDrained(t, c)
+		awaitLeft(t, c.App(2))
+		if err := os.Remove(filepath.Join(c.DataDir(2), raftstore.LeaveMarkerFile)); err != nil {
+			t.Fatal(err)
+		}
+		for range 2 { // It joins again, and then restarts.
+			returned := c.start(2)
+			awaitCondition(t, "node-3 to be ready or to end", func() bool {
+				return isReady(returned) || returned.Err() != nil
+			})
+			if err := returned.Err(); err != nil {
+				t.Fatal(err)
+			}
+			awaitTopology(t, c.App(0), "three healthy nodes", func(topo *topology.Topology) bool {
+				return len(topo.Nodes) == 3 && healthy(topo, 3)
+			})
+		}
+	})
+}
+
+// TestLeave_InterruptedAfterASnapshot checks that a leave which has not ended still binds the next process, whether or
+// not the cluster has removed the node by then.
+func TestLeave_InterruptedAfterASnapshot(t *testing.T) {
+	for name, crashAndReturn := range map[string]func(*cluster){
+		"the node is still listed": func(c *cluster) {
+			c.Kill(0, 1, 2)
+			_ = c.Start(0, 1, 2) // Node-3 may end before Start returns.
+		},
+		"the node was removed": func(c *cluster) {
+			c.Kill(2)
+			awaitCondition(c.t, "Raft to forget node-3", func() bool {
+				status := c.App(0).Consensus()
+				return len(status.Voters)+len(status.NonVoters) == 2
+			})
+			_ = c.Start(2) // The node may end before Start returns.
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			run(t, func(t *testing.T, c *cluster) {
+				snapshotWhileDrained(t, c)
+				crashAndReturn(c)
+				awaitLeft(t, c.App(2))
+				awaitTopology(t, c.App(0), "node-3 to be removed", func(topo *topology.Topology) bool {
+					return len(topo.Nodes) == 2
+				})
+			})
+		})
 	}
 }
