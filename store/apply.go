@@ -47,6 +47,8 @@ type queuedChange struct {
 // write is a call of Update that waits for the backend.
 type write struct {
 	token ownership.Token
+	// isRepeat says that the store has made the call, to repeat a failed change.
+	isRepeat bool
 	// Store.mu guards these two fields.
 	isApplied, isAbandoned bool
 
@@ -56,8 +58,8 @@ type write struct {
 }
 
 // submit applies a change of this primary, and starts its replication. An error that claims an outcome is true to it.
-func (s *Store) submit(ctx context.Context, token ownership.Token, change Change) (*ownership.Replication, error) {
-	w := &write{token: token, done: make(chan struct{})}
+func (s *Store) submit(ctx context.Context, w *write, change Change) (*ownership.Replication, error) {
+	w.done = make(chan struct{})
 	p, err := s.enqueueWrite(w, change)
 	if err != nil {
 		return nil, err
@@ -240,7 +242,9 @@ func (s *Store) applyOrBisect(queued []queuedChange, changes []Change, partition
 			c.err = outcome.Mark(clusterkit.ErrInvalid, err)
 		default:
 			c.err = outcome.Wrap(clusterkit.ErrUnknown, err)
-			s.calls.recordFailedWrite(c.Partition, err)
+			if !c.write.isRepeat { // One bad change in an idle partition would otherwise move the role.
+				s.calls.recordFailedWrite(c.Partition, err)
+			}
 		}
 	}
 }
@@ -280,8 +284,11 @@ func (s *Store) record(queued []queuedChange) {
 			c.partition.progress = c.partition.progress.after(c.step, c.err == nil)
 		case c.err == nil:
 			c.step = c.partition.advance(w.token.Epoch)
+			s.forgetFailedLocked(c.partition, c.Key)
 		case !outcome.IsCertain(c.err):
-			c.partition.mayHaveUnsentChange = true
+			s.rememberFailedLocked(c.partition, c.Change, w.token.Epoch)
+		case w.isRepeat: // The backend rejects the change now, but may have stored it before.
+			s.giveUpLocked(c.partition)
 		}
 		if w := c.write; w != nil {
 			if w.isApplied = true; w.isAbandoned {

@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"io/fs"
 	"log/slog"
+	"maps"
 	"os"
 	"strconv"
 	"strings"
@@ -21,7 +22,7 @@ import (
 const (
 	// recordFile has the record, in DataDir.
 	recordFile   = "store.json"
-	recordFormat = 1
+	recordFormat = 2
 )
 
 var errDataReplaced = errors.New("the backend has lost its data, or has older data than before")
@@ -32,7 +33,7 @@ var errDataReplaced = errors.New("the backend has lost its data, or has older da
 //
 //	at the next start, the database has  the node
 //	57                                   trusts the positions in DataDir, and advances to 58 before any change
-//	58, after a crash of that run        trusts the data, but has no positions
+//	58, after a crash of that run        trusts the data, and has only the positions of the last advance
 //	40, another ID, or no bookmark       reports a loss of data, and chooses a new ID
 type bookmark struct {
 	ID    string
@@ -60,10 +61,36 @@ func (b bookmark) continues(earlier bookmark) bool {
 type record struct {
 	Format   int
 	Bookmark bookmark
-	// Start counts the starts of DataDir. If the next one is not ours, another build or ReportDataLoss has intervened.
+	// Start counts the starts of DataDir. If the next one is not ours, another build may have changed the database.
 	Start uint64
-	// Replicas is set by a clean stop, and has the progress by partition: the complete and the newest position.
-	Replicas map[int][2]position `json:",omitempty"`
+	savedState
+}
+
+// savedState is what a process leaves to the next. It holds for any database whose bookmark was stored after it.
+type savedState struct {
+	// Incarnation is the last process that has registered. The database has every write that it has confirmed.
+	Incarnation uint64
+	// Replicas has the progress by partition. It holds only in the store generation Generation.
+	Replicas   map[int]savedProgress `json:",omitempty"`
+	Generation uint64
+}
+
+// savedProgress has the fields of a progress that is known.
+type savedProgress struct {
+	Complete, Newest position
+	UnsureIn         uint64 `json:",omitempty"`
+}
+
+// validReplicas returns the progress that still holds for a database with the bookmark found, which continues r's.
+func (r *record) validReplicas(found bookmark) map[int]savedProgress {
+	valid := maps.Clone(r.Replicas)
+	// A crash can come between the bookmark and its record. Only a progress that was saved for a crash allows for the
+	// changes since. A bookmark that is further ahead means that DataDir is an older copy.
+	maps.DeleteFunc(valid, func(_ int, saved savedProgress) bool {
+		ahead := found.Count - r.Bookmark.Count
+		return ahead > 1 || (ahead == 1 && saved.UnsureIn == 0)
+	})
+	return valid
 }
 
 // bookmarkKeeper checks and advances the bookmark of a backend. It is safe for concurrent use.
@@ -74,37 +101,49 @@ type bookmarkKeeper struct {
 	recordLoss func() error
 	logger     *slog.Logger
 	calls      *callMonitor
+	// stateForCrash returns what to save with a bookmark while the node runs.
+	stateForCrash func() savedState
 
 	// expected is nil from a loss of data until the database has a new bookmark.
 	expected atomic.Pointer[bookmark]
 	// writing has an element while a goroutine changes expected. Unlike a mutex, it lets a waiter give up.
 	writing chan struct{}
+	// saved has the partitions whose progress DataDir may have. Only the goroutine that is writing uses it.
+	saved map[int]savedProgress
 }
 
-// open compares the database with DataDir, and returns the progress that the last process has left, if that is valid.
-// It then advances the bookmark, so the result counts only once.
-func (k *bookmarkKeeper) open(ctx context.Context) (replicas map[int][2]position, err error) {
+// open compares the database with DataDir, and returns what still holds of the state that the last process has left.
+// The caller must advance the bookmark before any change, so that the result counts only once.
+func (k *bookmarkKeeper) open(ctx context.Context) (savedState, error) {
 	last, err := k.readRecord()
 	if err != nil {
-		return nil, err
+		return savedState{}, err
+	}
+	if last != nil {
+		if last.Start+1 != k.start {
+			last.Replicas = nil
+		}
+		// After a power failure the database is often not up yet. A start that fails for that reason loses no position.
+		if err := k.writeRecord(ctx, last.Bookmark, last.savedState); err != nil {
+			return savedState{}, err
+		}
 	}
 	text, err := k.read(ctx)
 	if err != nil {
-		return nil, err
+		return savedState{}, err
 	}
 	switch found := parseBookmark(text); {
 	case last == nil: // The node is new, or its build had no bookmarks. Nothing says that the data is old.
-		return nil, k.adopt(ctx, text)
-	case !found.continues(last.Bookmark):
+	case found.continues(last.Bookmark):
+		k.expected.Store(&last.Bookmark)
+		last.Replicas = last.validReplicas(found)
+		return last.savedState, nil
+	default:
 		if err := k.reportLoss(); err != nil {
-			return nil, err
+			return savedState{}, err
 		}
-		return nil, k.adopt(ctx, text)
-	case found == last.Bookmark && last.Start+1 == k.start:
-		replicas = last.Replicas
 	}
-	k.expected.Store(&last.Bookmark)
-	return replicas, k.advance(ctx)
+	return savedState{}, k.adopt(ctx, text)
 }
 
 // verify returns nil if the database has not been emptied or replaced. Otherwise it reports that as a loss of data, and
@@ -126,15 +165,28 @@ func (k *bookmarkKeeper) verify(ctx context.Context) error {
 
 // advance increments the bookmark, which turns all earlier dumps into older data.
 func (k *bookmarkKeeper) advance(ctx context.Context) error {
-	return k.whileWriting(ctx, func() error { return k.increment(ctx, nil) })
+	return k.whileWriting(ctx, func() error { return k.increment(ctx, k.stateForCrash()) })
+}
+
+// erase removes the progress of a replica from DataDir. The caller has made it unknown. A nil keeper has saved none.
+func (k *bookmarkKeeper) erase(ctx context.Context, partition int) error {
+	if k == nil {
+		return nil
+	}
+	return k.whileWriting(ctx, func() error {
+		if _, isSaved := k.saved[partition]; !isSaved {
+			return nil
+		}
+		return k.increment(ctx, k.stateForCrash())
+	})
 }
 
 // close advances the bookmark for the last time, and leaves the progress of the replicas to the next process.
-func (k *bookmarkKeeper) close(ctx context.Context, replicas map[int][2]position) error {
+func (k *bookmarkKeeper) close(ctx context.Context, state savedState) error {
 	if err := k.beginWriting(ctx); err != nil { // It never ends, so nothing overwrites the record.
 		return err
 	}
-	return k.increment(ctx, replicas)
+	return k.increment(ctx, state)
 }
 
 func (k *bookmarkKeeper) beginWriting(ctx context.Context) error {
@@ -154,12 +206,12 @@ func (k *bookmarkKeeper) whileWriting(ctx context.Context, f func() error) error
 	return f()
 }
 
-func (k *bookmarkKeeper) increment(ctx context.Context, replicas map[int][2]position) error {
+func (k *bookmarkKeeper) increment(ctx context.Context, state savedState) error {
 	found, err := k.check(ctx)
 	if err != nil {
 		return err
 	}
-	return k.replace(ctx, found.String(), bookmark{ID: found.ID, Count: found.Count + 1}, replicas)
+	return k.replace(ctx, found.String(), bookmark{ID: found.ID, Count: found.Count + 1}, state)
 }
 
 // check returns the stored bookmark if it is valid. Otherwise it reports the loss, once, and replaces the bookmark.
@@ -190,11 +242,11 @@ func (k *bookmarkKeeper) reportLoss() error {
 
 // adopt gives the database a bookmark that no dump has.
 func (k *bookmarkKeeper) adopt(ctx context.Context, old string) error {
-	return k.replace(ctx, old, bookmark{ID: rand.Text()}, nil)
+	return k.replace(ctx, old, bookmark{ID: rand.Text()}, savedState{})
 }
 
 // replace stores a bookmark in the database, and then in DataDir.
-func (k *bookmarkKeeper) replace(ctx context.Context, old string, next bookmark, replicas map[int][2]position) error {
+func (k *bookmarkKeeper) replace(ctx context.Context, old string, next bookmark, state savedState) error {
 	err := k.calls.run(ctx, methodSwap, allPartitions, func(*call) error {
 		if err := k.backend.SwapBookmark(ctx, old, next.String()); err != nil {
 			return err
@@ -210,11 +262,21 @@ func (k *bookmarkKeeper) replace(ctx context.Context, old string, next bookmark,
 		return err
 	}
 	k.expected.Store(&next)
+	return k.writeRecord(ctx, next, state)
+}
+
+func (k *bookmarkKeeper) writeRecord(ctx context.Context, stored bookmark, state savedState) error {
 	if k.path == "" || ctx.Err() != nil { // A node that has stopped waiting no longer has the lock of DataDir.
 		return ctx.Err()
 	}
-	content, _ := json.Marshal(record{recordFormat, next, k.start, replicas}) // It has only numbers and a string.
-	return fsutil.WriteDurably(k.path, content)
+	maps.Copy(k.saved, state.Replicas)                                       // After an error, the file may be either record.
+	content, _ := json.Marshal(record{recordFormat, stored, k.start, state}) // It has only numbers and a string.
+	if err := fsutil.WriteDurably(k.path, content); err != nil {
+		return err
+	}
+	clear(k.saved)
+	maps.Copy(k.saved, state.Replicas)
+	return nil
 }
 
 func (k *bookmarkKeeper) read(ctx context.Context) (text string, err error) {

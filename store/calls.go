@@ -162,6 +162,16 @@ func (m *callMonitor) wasActiveSince(since time.Time) bool {
 	return m.lastSuccess.After(since)
 }
 
+// hasFailedSince reports whether Apply in a partition, or SwapBookmark, has failed since a time, without a success after
+// that.
+func (m *callMonitor) hasFailedSince(partition int, since time.Time) bool {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	isRecent := func(s *streak) bool { return s != nil && s.last.After(since) }
+	return isRecent(m.streaks[replicaMethod{methodApply, partition}]) ||
+		isRecent(m.streaks[replicaMethod{methodSwap, allPartitions}])
+}
+
 // fault is a method that fails or hangs in one partition.
 type fault struct {
 	replicaMethod

@@ -61,7 +61,7 @@ func (l *learner) run(ctx context.Context) error {
 	received := &spool{dir: l.tempDir}
 	defer received.close()
 	defer context.AfterFunc(ctx, received.close)()
-	have := l.lockPartition(l.transition.Partition).progressForReturn()
+	have := l.lockPartition(l.transition.Partition).progressForReturn().in(l.transition.Epoch)
 	l.mu.Unlock()
 	result, err := l.fetch(ctx, have, received)
 	if err != nil {
@@ -95,27 +95,18 @@ func (l *learner) catchUp(ctx context.Context, missed io.Reader, result copyResu
 		}
 		remaining -= read
 	}
+	p := l.lockPartition(l.transition.Partition)
+	defer l.mu.Unlock()
+	if !result.HasFailedChanges { // Whatever else the primary had given the replica was among the missed changes.
+		p.progress.unsureIn = 0
+	}
 	return nil
 }
 
 // load replaces the replica's data. The output of Save may have any change up to result.To.
 func (l *learner) load(ctx context.Context, saved io.Reader, result copyResult) error {
 	index := l.transition.Partition
-	l.setProgress(index, progress{})
-	buffered := bufio.NewReaderSize(saved, bufferBytes)
-	err := l.calls.run(ctx, methodLoad, index, func(c *call) error {
-		var readErr error
-		err := l.backend.Load(ctx, index, readerFunc(func(b []byte) (int, error) {
-			c.showActivity()
-			n, err := buffered.Read(b)
-			if err != nil && !errors.Is(err, io.EOF) {
-				readErr = err
-			}
-			return n, err
-		}))
-		return errors.Join(err, readErr) // Load may have taken that error for the end of its input.
-	})
-	if err != nil {
+	if err := l.loadPartition(ctx, index, saved); err != nil {
 		return err
 	}
 	p := l.lockPartition(index)
@@ -124,7 +115,9 @@ func (l *learner) load(ctx context.Context, saved io.Reader, result copyResult) 
 		return errLostDuringCopy
 	}
 	p.progress = progress{isKnown: true, complete: result.From, newest: result.To}
-	p.mayHaveUnsentChange = false
+	if result.HasFailedChanges {
+		p.progress.unsureIn = l.transition.Epoch
+	}
 	return nil
 }
 

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/skshohagmiah/clusterkit"
+	"github.com/skshohagmiah/clusterkit/internal/tablehost"
 	"github.com/skshohagmiah/clusterkit/internal/topology"
 	"github.com/skshohagmiah/clusterkit/internal/util/wakeup"
 )
@@ -28,18 +29,22 @@ const (
 type attachment struct{ *Store }
 
 // Open implements tablehost.OwnStore.
-func (a attachment) Open(start uint64, isVolatile bool, recordLoss func() error) (isChecked bool, err error) {
+func (a attachment) Open(start uint64, isVolatile bool, recordLoss func() error) (tablehost.StoreProof, error) {
 	if err := a.open(start, isVolatile, recordLoss); err != nil {
-		return false, fmt.Errorf("clusterkit: open the store: %w", err)
+		return tablehost.StoreProof{}, fmt.Errorf("clusterkit: open the store: %w", err)
 	}
-	return isVolatile || a.bookmarks != nil, nil
+	return tablehost.StoreProof{IsChecked: isVolatile || a.bookmarks != nil, Incarnation: a.predecessor}, nil
 }
 
 func (s *Store) open(start uint64, isVolatile bool, recordLoss func() error) (err error) {
 	if err := os.MkdirAll(s.tempDir, 0o700); err != nil {
 		return err
 	}
-	handlers := map[string]streamHandler{changesProtocol: s.receiveChanges, copyProtocol: s.serveCopy}
+	handlers := map[string]streamHandler{
+		changesProtocol: s.receiveChanges,
+		copyProtocol:    s.serveCopy,
+		compareProtocol: s.serveComparison,
+	}
 	for protocol, handle := range handlers {
 		listener, err := s.host.ListenStream(protocol) // The node closes it.
 		if err != nil {
@@ -57,29 +62,68 @@ func (s *Store) open(start uint64, isVolatile bool, recordLoss func() error) (er
 		}
 		path = ""
 	}
-	var replicas map[int][2]position
-	if hasBookmark {
-		s.bookmarks = &bookmarkKeeper{
-			backend: bookmarker, path: path, start: start, recordLoss: recordLoss, logger: s.logger, calls: s.calls,
-			writing: make(chan struct{}, 1),
-		}
-		err := s.within(s.lifetime, 2*probeTimeout, func(ctx context.Context) (err error) {
-			replicas, err = s.bookmarks.open(ctx)
-			return err
-		})
-		if err != nil {
-			return fmt.Errorf("%w; start the database before the node", err)
-		}
+	if !hasBookmark {
+		return nil
 	}
-
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	s.generation = s.ownership.StoreGeneration()
-	for index, saved := range replicas {
-		p := s.partitionLocked(index)
-		p.progress, p.isAssumed = progress{isKnown: true, complete: saved[0], newest: saved[1]}, false
+	s.bookmarks = &bookmarkKeeper{
+		backend: bookmarker, path: path, start: start, recordLoss: recordLoss, logger: s.logger, calls: s.calls,
+		stateForCrash: s.stateForCrash, writing: make(chan struct{}, 1), saved: make(map[int]savedProgress),
+	}
+	err = s.within(s.lifetime, 2*probeTimeout, func(ctx context.Context) error {
+		state, err := s.bookmarks.open(ctx)
+		if err != nil {
+			return err
+		}
+		s.inherit(state)
+		return s.bookmarks.advance(ctx)
+	})
+	if err != nil {
+		return fmt.Errorf("%w; start the database before the node", err)
 	}
 	return nil
+}
+
+// inherit takes over the state that the last process has left.
+func (s *Store) inherit(state savedState) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.forgetLostProgressLocked()
+	s.predecessor = state.Incarnation
+	if state.Generation != s.generation { // Somebody has reported a loss of data since.
+		return
+	}
+	for index, saved := range state.Replicas {
+		p := s.partitionLocked(index)
+		p.progress = progress{isKnown: true, complete: saved.Complete, newest: saved.Newest, unsureIn: saved.UnsureIn}
+		p.isAssumed = false
+	}
+}
+
+// stateForCrash returns what the next process may rely on if this one crashes.
+func (s *Store) stateForCrash() savedState { return s.stateWith((*partition).progressAfterCrash) }
+
+// stateWith returns a state for the next process, with the progress that progressOf gives each replica.
+func (s *Store) stateWith(progressOf func(*partition) progress) savedState {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.forgetLostProgressLocked()
+	state := savedState{Incarnation: s.predecessor, Generation: s.generation, Replicas: make(map[int]savedProgress)}
+	if s.isRegisteredIn(s.ownership.Topology()) {
+		state.Incarnation = s.host.Incarnation()
+	}
+	for index, p := range s.partitions {
+		if have := progressOf(p); have.isKnown {
+			state.Replicas[index] = savedProgress{Complete: have.complete, Newest: have.newest, UnsureIn: have.unsureIn}
+		}
+	}
+	return state
+}
+
+// isRegisteredIn reports whether t lists this process, and knows of every loss of its data.
+func (s *Store) isRegisteredIn(t *topology.Topology) bool {
+	self := t.Node(s.host.ID())
+	return self != nil && self.Incarnation == s.host.Incarnation() &&
+		self.StoreGeneration >= s.ownership.StoreGeneration()
 }
 
 // within calls f, and returns after a timeout even if f ignores its context.
@@ -100,12 +144,15 @@ func (s *Store) within(ctx context.Context, timeout time.Duration, f func(contex
 func (a attachment) Run(ctx context.Context) error {
 	defer a.endApplies()
 	a.goroutines.Go(a.applyQueue)
+	a.goroutines.Go(a.repeatFailedChanges)
+	a.goroutines.Go(a.repairFollowers)
 	for _, serve := range a.servers {
 		a.goroutines.Go(serve)
 	}
 	if a.bookmarks != nil {
 		a.goroutines.Go(a.probeDatabase)
 		a.goroutines.Go(a.advanceBookmark)
+		a.goroutines.Go(a.checkReads)
 	}
 	<-ctx.Done()
 	a.endLifetime()
@@ -120,22 +167,15 @@ func (a attachment) Run(ctx context.Context) error {
 
 // close waits for the calls that change the backend, and saves the progress of the replicas.
 func (s *Store) close(ctx context.Context) error {
-	replicas := make(map[int][2]position)
 	for index := range s.ownership.Topology().Partitions {
-		err := s.await(ctx, index, func(p *partition) bool {
-			if have := p.progressForReturn(); p.isIdle() && have.isKnown {
-				replicas[index] = [2]position{have.complete, have.newest}
-			}
-			return p.isIdle()
-		})
-		if err != nil {
+		if err := s.await(ctx, index, (*partition).isIdle); err != nil {
 			return err
 		}
 	}
 	if s.bookmarks == nil {
 		return nil
 	}
-	return s.bookmarks.close(ctx, replicas)
+	return s.bookmarks.close(ctx, s.stateWith((*partition).progressForReturn))
 }
 
 // streamHandler serves one connection until it fails or ctx is done.

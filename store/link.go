@@ -9,6 +9,7 @@ import (
 	"net"
 	"runtime"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/skshohagmiah/clusterkit/hooks/ownership"
@@ -24,12 +25,14 @@ import (
 //	message: topology version (8) | number of partitions (4) | entry
 //	reply:   index of the message on this connection (8) | reply (1)
 //
-// Nothing is ever sent twice. A follower that may have missed a change goes out, and catches up.
+// Nothing is ever sent twice. A follower that may have missed a change goes out, and catches up. If the write fails
+// instead, a later comparison takes the follower out.
 
 const (
 	// A change of a format needs a new protocol name. A node that lacks the name refuses the stream.
 	changesProtocol = "clusterkit/store/changes/1"
 	copyProtocol    = "clusterkit/store/copy/1"
+	compareProtocol = "clusterkit/store/compare/1"
 
 	envelopeBytes = 12
 	replyBytes    = 9
@@ -77,6 +80,8 @@ func (r reply) err() error {
 type links struct {
 	mu     sync.Mutex
 	byNode map[string]*link
+	// failures counts the messages that their followers may not have stored. It needs no lock.
+	failures atomic.Uint64
 }
 
 // link is one connection to a follower. The first message opens it, and any error ends it.
@@ -188,7 +193,7 @@ func (ls *links) readReplies(l *link, conn net.Conn) error {
 		delete(l.waiting, index)
 		ls.mu.Unlock()
 		if r != nil {
-			r.Report(l.nodeID, reply(encoded[replyBytes-1]).err())
+			ls.report(l, r, reply(encoded[replyBytes-1]).err())
 		}
 	}
 }
@@ -211,7 +216,15 @@ func (ls *links) fail(l *link, err error) {
 		delete(ls.byNode, l.nodeID)
 	}
 	for _, r := range l.waiting {
-		r.Report(l.nodeID, err)
+		ls.report(l, r, err)
 	}
 	clear(l.waiting)
+}
+
+// report passes the outcome of a message to its writer.
+func (ls *links) report(l *link, r *ownership.Replication, err error) {
+	if err != nil {
+		ls.failures.Add(1)
+	}
+	r.Report(l.nodeID, err)
 }

@@ -1,10 +1,15 @@
 package store
 
 import (
+	"bufio"
+	"cmp"
 	"context"
+	"errors"
+	"io"
 	"time"
 
 	"github.com/skshohagmiah/clusterkit"
+	"github.com/skshohagmiah/clusterkit/internal/util/wakeup"
 )
 
 // partition is this node's replica of one partition. Store.mu guards all fields.
@@ -13,9 +18,9 @@ type partition struct {
 	progress progress
 	// isAssumed is true until the first transition shows whether the partition is as new as progress assumes.
 	isAssumed bool
-	// mayHaveUnsentChange says that Apply has failed for this node's own change, and may still have stored it. The
-	// series continues for the followers, but this replica's next return needs a copy.
-	mayHaveUnsentChange bool
+	// failed has the node's own changes for which Apply has failed, by key. The backend may have stored them, and
+	// progress does not count them.
+	failed map[string]*failedChange
 
 	// These fields decide which changes the replica accepts; see judge.
 	epoch         uint64   // the highest that the node has seen
@@ -26,6 +31,7 @@ type partition struct {
 
 	promotedIn uint64 // the epoch of the last promotion
 	sequence   uint64 // the last number that this process has used as the primary
+	newSeries  uint64 // counts the positions that it has named without a change; see lead
 
 	queued    int       // the changes in Store.queue
 	abandoned int       // the node's own changes that are queued or being applied, and whose writers have given up
@@ -41,10 +47,21 @@ func (p *partition) isStuck() bool { return p.isBusy() && time.Since(p.busySince
 
 // progressForReturn returns the progress from which the replica may catch up.
 func (p *partition) progressForReturn() progress {
-	if p.isAssumed || p.mayHaveUnsentChange {
+	if p.isAssumed || len(p.failed) > 0 {
 		return progress{}
 	}
 	return p.progress
+}
+
+// progressAfterCrash returns a progress that stays true whichever changes the replica applies next. They can come only
+// from the primary of its epoch or of a later one, once no change of an earlier one is waiting.
+func (p *partition) progressAfterCrash() progress {
+	have := p.progressForReturn()
+	have.unsureIn = cmp.Or(have.unsureIn, p.epoch)
+	if !have.isKnown || have.unsureIn == 0 || (!p.isIdle() && have.newest.Epoch != p.epoch) {
+		return progress{}
+	}
+	return have
 }
 
 // lead returns the position from which the primary continues. If its data matches none, it names a new one. No other
@@ -52,6 +69,7 @@ func (p *partition) progressForReturn() progress {
 func (p *partition) lead(epoch uint64) position {
 	if !p.progress.isExact() {
 		p.sequence++
+		p.newSeries++
 		p.progress = exactly(position{Epoch: epoch, Sequence: p.sequence})
 	}
 	return p.progress.complete
@@ -150,6 +168,7 @@ func (s *Store) onTransition(ctx context.Context, t clusterkit.Transition) error
 		p.droppedAt = t.Version
 	}
 	s.mu.Unlock()
+	wakeup.Signal(s.changed) // The record in DataDir needs the new epoch.
 
 	switch t.After {
 	case clusterkit.RolePrimary:
@@ -172,6 +191,7 @@ func (s *Store) promote(ctx context.Context, t clusterkit.Transition) error {
 		if !p.isIdle() {
 			return false
 		}
+		s.giveUpOlderLocked(p, t.Epoch)
 		p.promotedIn = t.Epoch
 		p.lead(t.Epoch)
 		return true
@@ -180,9 +200,39 @@ func (s *Store) promote(ctx context.Context, t clusterkit.Transition) error {
 
 func (s *Store) drop(ctx context.Context, index int) error {
 	return s.exclusively(ctx, index, func() error {
-		s.setProgress(index, progress{})
+		if err := s.eraseProgress(ctx, index); err != nil {
+			return err
+		}
 		return s.calls.run(ctx, methodDrop, index, func(*call) error { return s.backend.Drop(ctx, index) })
 	})
+}
+
+// loadPartition replaces a replica's data with the output of Save, and leaves its progress unknown. The caller has the
+// exclusive right to change the replica.
+func (s *Store) loadPartition(ctx context.Context, index int, from io.Reader) error {
+	if err := s.eraseProgress(ctx, index); err != nil {
+		return err
+	}
+	buffered := bufio.NewReaderSize(from, bufferBytes)
+	return s.calls.run(ctx, methodLoad, index, func(c *call) error {
+		var readErr error
+		err := s.backend.Load(ctx, index, readerFunc(func(b []byte) (int, error) {
+			c.showActivity()
+			n, err := buffered.Read(b)
+			if err != nil && !errors.Is(err, io.EOF) {
+				readErr = err
+			}
+			return n, err
+		}))
+		return errors.Join(err, readErr) // Load may have taken that error for the end of its input.
+	})
+}
+
+// eraseProgress precedes Load and Drop. After a crash during either, no process may catch up from the old position.
+func (s *Store) eraseProgress(ctx context.Context, index int) error {
+	s.giveUpLocked(s.lockPartition(index))
+	s.mu.Unlock()
+	return s.bookmarks.erase(ctx, index)
 }
 
 // split is the node's OnSplit hook. Replicas that were equal are equal in both halves, so those keep the position.
@@ -191,8 +241,8 @@ func (s *Store) split(ctx context.Context, splitter Splitter, split clusterkit.S
 	s.mu.Unlock()
 	return s.exclusively(ctx, split.From, func() error {
 		parent := s.lockPartition(split.From)
-		inherited, generation := parent.progress, s.generation
-		parent.progress = progress{}
+		inherited, generation := parent.progressForReturn(), s.generation
+		s.giveUpLocked(parent)
 		s.history.clear() // Its changes would put keys back into the parent.
 		s.mu.Unlock()
 
@@ -203,11 +253,10 @@ func (s *Store) split(ctx context.Context, splitter Splitter, split clusterkit.S
 
 		child := s.lockPartition(split.Into)
 		defer s.mu.Unlock()
-		if !inherited.isExact() || parent.isAssumed || generation != s.generation {
+		if !inherited.isExact() || generation != s.generation {
 			inherited = progress{}
 		}
 		parent.progress, child.progress, child.isAssumed = inherited, inherited, false
-		child.mayHaveUnsentChange = parent.mayHaveUnsentChange
 		return nil
 	})
 }

@@ -25,12 +25,25 @@ type progress struct {
 	isKnown bool
 	// The data is that of complete, plus any of the changes in the chain that ends at newest.
 	complete, newest position
+	// unsureIn, if not 0, is an epoch whose primary may have given the replica further changes. That is so for the
+	// progress that a follower has saved before a crash, and after a copy that may include a failed change. Only that
+	// primary knows those changes, so the progress is worthless in any other epoch.
+	unsureIn uint64
 }
 
 // exactly returns the progress of a replica that has the state at a position, and nothing else.
 func exactly(at position) progress { return progress{isKnown: true, complete: at, newest: at} }
 
-func (p progress) isExact() bool { return p.isKnown && p.complete == p.newest }
+func (p progress) isExact() bool { return p == exactly(p.complete) }
+
+// in returns what the progress tells the primary of an epoch.
+func (p progress) in(epoch uint64) progress {
+	if p.unsureIn != 0 && p.unsureIn != epoch {
+		return progress{}
+	}
+	p.unsureIn = 0
+	return p
+}
 
 // after returns the progress after an attempt to apply a change. One that has failed may still have taken effect.
 func (p progress) after(s step, hasSucceeded bool) progress {

@@ -264,7 +264,7 @@ func TestStart_FailsWithAClearError(t *testing.T) {
 
 		path := filepath.Join(l.DataDir(1), "store.json")
 		record, _ := os.ReadFile(path)
-		for content, want := range map[string]string{"{": "is damaged", `{"Format":2}`: "has format 2"} {
+		for content, want := range map[string]string{"{": "is damaged", `{"Format":1}`: "has format 1"} {
 			if err := os.WriteFile(path, []byte(content), 0o600); err != nil {
 				t.Fatal(err)
 			}

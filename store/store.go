@@ -118,12 +118,16 @@ type Store struct {
 	links     links
 	calls     *callMonitor
 	bookmarks *bookmarkKeeper // nil unless the backend is a Bookmarker
-	counters  counters
+	// predecessor is the last registered process whose writes the bookmark has vouched for at the start, or 0.
+	predecessor uint64
+	reads       readChecks
+	counters    counters
 	// applyTimes has the durations of the last two batches of the queue.
 	applyTimes [2]atomic.Int64
 
 	queued   chan struct{} // wakes the goroutine that applies the queue
 	changed  chan struct{} // wakes the goroutine that advances the bookmark
+	failed   chan struct{} // wakes the goroutine that repeats failed changes
 	released wakeup.Set    // signals changes of the partitions to await
 
 	// mu also guards the fields of the partitions. It is never held during a call of the backend.
@@ -132,6 +136,8 @@ type Store struct {
 	queue      []queuedChange
 	history    history
 	generation uint64 // the node's store generation, to which the progress of the partitions belongs
+	// failedBytes is the memory of the failed changes of all partitions.
+	failedBytes int
 }
 
 // New makes a node replicate a backend. Call it before Start, on every node, and close the database only after the
@@ -154,6 +160,8 @@ func New(node *clusterkit.ClusterKit, backend Backend, options Options) (*Store,
 		calls:      newCallMonitor(host.Logger()),
 		queued:     make(chan struct{}, 1),
 		changed:    make(chan struct{}, 1),
+		failed:     make(chan struct{}, 1),
+		reads:      readChecks{requested: make(chan struct{}, 1)},
 		partitions: make(map[int]*partition),
 		history:    history{maxBytes: cmp.Or(options.HistoryBytes, defaultHistoryBytes)},
 	}
@@ -195,7 +203,9 @@ func (s *Store) Write(ctx context.Context, key string, change []byte) error {
 	if err := checkSize(key, change); err != nil {
 		return err
 	}
-	return s.Update(ctx, key, func(context.Context, int) ([]byte, error) { return change, nil })
+	return s.write(ctx, key, false, func(context.Context, ownership.Token) ([]byte, error) {
+		return bytes.Clone(change), nil
+	})
 }
 
 // Update is like [Store.Write], but first calls decide, which reads the key from the backend and returns the change.
@@ -209,22 +219,36 @@ func (s *Store) Update(
 	if decide == nil {
 		return fmt.Errorf("%w: Update needs a function", clusterkit.ErrInvalid)
 	}
+	return s.write(ctx, key, false, func(ctx context.Context, token ownership.Token) ([]byte, error) {
+		data, err := decide(ctx, token.Partition)
+		if err != nil {
+			return nil, err
+		}
+		if err := checkSize(key, data); err != nil {
+			return nil, err
+		}
+		return bytes.Clone(data), s.confirmRead(ctx)
+	})
+}
+
+// write locks a key, and applies and replicates the result of prepare, which it keeps. An error of prepare refuses the
+// write. A repeat does not wait for the followers, so that it blames none. A comparison finds one that has missed it.
+func (s *Store) write(
+	ctx context.Context, key string, isRepeat bool, prepare func(context.Context, ownership.Token) ([]byte, error),
+) error {
 	// ClusterKit.Write takes any error of its function for a partial write, so a refusal goes around it.
 	var refusal error
 	err := s.ownership.Write(ctx, key, func(ctx context.Context, token ownership.Token) (err error) {
 		if refusal = s.awaitAbandoned(ctx, token.Partition); refusal != nil {
 			return nil
 		}
-		var data []byte
-		if data, refusal = decide(ctx, token.Partition); refusal != nil {
+		change := Change{Partition: token.Partition, Key: key}
+		if change.Data, refusal = prepare(ctx, token); refusal != nil {
 			return nil
 		}
-		if refusal = checkSize(key, data); refusal != nil {
-			return nil
-		}
-		replication, err := s.submit(ctx, token, Change{Partition: token.Partition, Key: key, Data: bytes.Clone(data)})
+		replication, err := s.submit(ctx, &write{token: token, isRepeat: isRepeat}, change)
 		switch {
-		case err == nil:
+		case err == nil && !isRepeat:
 			return replication.Wait(ctx)
 		case outcome.IsCertain(err):
 			refusal = err
@@ -232,7 +256,7 @@ func (s *Store) Update(
 		}
 		return err
 	})
-	return cmp.Or(err, refusal) // If the node has lost the partition, decide may have read old data.
+	return cmp.Or(err, refusal) // If the node has lost the partition, prepare may have read old data.
 }
 
 // Read calls read, which reads the key from the backend, while this node is the key's primary. If Read returns nil,

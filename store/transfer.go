@@ -40,6 +40,8 @@ type copyResult struct {
 	Changes   int
 	// The body has every change up to From, and may have any up to To.
 	From, To position
+	// HasFailedChanges says that the primary's data may have changes without a number; see failedChange.
+	HasFailedChanges bool
 }
 
 // fetch asks the primary for what the replica lacks, and writes the body of the response.
@@ -106,7 +108,9 @@ func (s *Store) writeCopy(
 		return result, err
 	}
 	index := request.Partition
-	result.From = s.lockPartition(index).lead(request.Epoch)
+	p := s.lockPartition(index)
+	result.From = p.lead(request.Epoch)
+	result.To, result.HasFailedChanges = result.From, len(p.failed) > 0
 	past, generation := s.history.snapshot(), s.generation
 	s.mu.Unlock()
 
@@ -122,15 +126,30 @@ func (s *Store) writeCopy(
 		if err := s.save(ctx, index, body, abandon); err != nil {
 			return result, err
 		}
+		if result.To, result.HasFailedChanges, err = s.awaitNumbering(ctx, index); err != nil {
+			return result, err
+		}
 	}
 
-	result.To = s.lockPartition(index).progress.newest
+	s.lockPartition(index)
 	isLost := generation != s.generation
 	s.mu.Unlock()
 	if isLost {
 		return result, errLostDuringCopy
 	}
 	return result, s.checkPrimary(request)
+}
+
+// awaitNumbering waits for the running call of Apply, because Save may have seen its changes before they have numbers.
+// It returns the newest position then, and whether the partition has failed changes.
+func (s *Store) awaitNumbering(ctx context.Context, index int) (newest position, hasFailedChanges bool, err error) {
+	running := s.lockPartition(index).busySince
+	s.mu.Unlock()
+	err = s.await(ctx, index, func(p *partition) bool {
+		newest, hasFailedChanges = p.progress.newest, len(p.failed) > 0
+		return !p.isBusy() || !p.busySince.Equal(running)
+	})
+	return newest, hasFailedChanges, err
 }
 
 // awaitPromotion waits until this node knows the learner and has been promoted. From then on, each change is either at

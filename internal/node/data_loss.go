@@ -53,15 +53,18 @@ func (n *Node) openOwnStore() error {
 		return nil
 	}
 	isVolatile := n.config.Storage == topology.StorageVolatile
-	isChecked, err := (*store).Open(n.identity.Incarnation(), isVolatile, func() error {
+	proof, err := (*store).Open(n.identity.Incarnation(), isVolatile, func() error {
 		_, err := n.beginStoreGeneration()
 		return err
 	})
-	if err == nil {
-		n.storeUsesWrite = n.storeUsesWrite || (isChecked && n.Splitter.DataHooks() == 1)
-		n.startTask("store", (*store).Run)
+	if err != nil {
+		return err
 	}
-	return err
+	if proof.IsChecked && n.Splitter.DataHooks() == 1 { // The proof says nothing about the data of other hooks.
+		n.storeUsesWrite, n.provenIncarnation = true, proof.Incarnation
+	}
+	n.startTask("store", (*store).Run)
+	return nil
 }
 
 // beginStoreGeneration records a loss in DataDir, and returns the generation to wait for. That is 0 before Start.

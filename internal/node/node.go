@@ -80,6 +80,7 @@ type Node struct {
 	problems  *report.Problems
 
 	storeUsesWrite     bool                      // Options.StoreUsesWrite, unless package store has set it during Start
+	provenIncarnation  uint64                    // see tablehost.StoreProof
 	leavesStalledSince atomic.Pointer[time.Time] // when health.LeavesStall was last false
 	awaitsSuccessor    atomic.Bool               // see health.Observations
 

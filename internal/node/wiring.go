@@ -92,7 +92,7 @@ func (n *Node) connectMember(m *member, j *join.Joiner, target join.Target) {
 		Joiner: j, Self: &m.record, Store: m.store, Gossip: m.gossip, Leases: m.leases, Client: m.client,
 		Peers: m.peers, Proposer: m.proposer, Ownership: m.ownership, Workloads: m.workloads, Reporter: m.reporter,
 		DeclaredHooks: n.Stores.declaredHooks, Declarations: n.Stores.declarations,
-		StoppedIncarnation: n.stoppedIncarnation(),
+		StoppedIncarnation: max(n.stoppedIncarnation(), n.provenIncarnation),
 		RegistrationError:  &n.Readiness.RegistrationError, HooksCtx: m.hooksCtx, CancelHooks: m.cancelHooks,
 		EndWork: m.endWorkToLeave, ResumeWork: func() { m.mount.Refuses.Store(false) },
 	}

@@ -53,13 +53,21 @@ type Node interface {
 // OwnStore is what a node needs from package store, besides its hooks.
 type OwnStore interface {
 	// Open is called once, before the node joins. start counts the starts of DataDir. recordLoss is ReportDataLoss
-	// without the wait for the commit. The result isChecked says that the store notices if its data is replaced.
-	Open(start uint64, isVolatile bool, recordLoss func() error) (isChecked bool, err error)
+	// without the wait for the commit.
+	Open(start uint64, isVolatile bool, recordLoss func() error) (StoreProof, error)
 	// Run follows a successful Open. It returns once ctx has ended, with the cause ErrStopped after a graceful stop.
 	Run(ctx context.Context) error
 	// Problems returns the methods of the store that fail or hang, and Counts its counters. Neither blocks.
 	Problems() []topology.ServiceProblem
 	Counts() map[string]uint64
+}
+
+// StoreProof is what an OwnStore has found out about its data.
+type StoreProof struct {
+	// IsChecked says that the store notices if its data is replaced.
+	IsChecked bool
+	// Incarnation is an earlier process whose writes the store still has, even if it has crashed, or 0.
+	Incarnation uint64
 }
 
 // Liveness tells how long the cluster cannot pass the work of a node on to another.

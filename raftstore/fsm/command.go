@@ -83,7 +83,8 @@ type RegisterNode struct {
 	// Topology.BootstrapNode.
 	Bootstraps bool `json:",omitempty"`
 	// StoppedIncarnation is the last process of the data directory that has stopped gracefully, or 0. The cluster
-	// cannot know that itself, because the last nodes of a cluster stop without a quorum.
+	// cannot know that itself, because the last nodes of a cluster stop without a quorum. A process that has crashed
+	// counts too, if package store can prove that its database has kept every write.
 	StoppedIncarnation uint64 `json:",omitempty"`
 	// Tables is sorted by name, and must pass CheckTables. Node.Tables has the same names.
 	Tables []TableDeclaration `json:",omitempty"`

@@ -17,7 +17,8 @@ import (
 // a returns with an empty store.
 //
 // If b has crashed, its disk may have lost its last writes. It is then Replica.Unverified, and is readmitted only if
-// it reports the same position as the primary. Without OnPosition it copies.
+// it reports the same position as the primary. Without OnPosition it copies, unless it has a proof of its own; see
+// RegisterNode.StoppedIncarnation.
 
 // markUpToDateReplicas maintains Replica.UpToDate for partition i.
 func (d *draft) markUpToDateReplicas(i int, hasTables bool) {
