@@ -1,6 +1,7 @@
 package store
 
 import (
+	"cmp"
 	"context"
 	"crypto/rand"
 	"encoding/json"
@@ -27,7 +28,7 @@ const (
 
 var errDataReplaced = errors.New("the backend has lost its data, or has older data than before")
 
-// bookmark is what a Bookmarker keeps, as "ID.Count". Its Count only rises, first in the database and then in DataDir.
+// bookmark is what a Bookmarker keeps, as "ID.Count.Cluster". Count only rises, in the database and then in DataDir.
 //
 // Suppose that someone dumps the database at count 40. Changes follow, and the node stops cleanly at count 57.
 //
@@ -38,18 +39,23 @@ var errDataReplaced = errors.New("the backend has lost its data, or has older da
 type bookmark struct {
 	ID    string
 	Count uint64
+	// Cluster is the clusterTag of the last cluster that has used the database.
+	Cluster string
 }
 
-func (b bookmark) String() string { return b.ID + "." + strconv.FormatUint(b.Count, 10) }
+func (b bookmark) String() string {
+	return b.ID + "." + strconv.FormatUint(b.Count, 10) + "." + b.Cluster
+}
 
 // parseBookmark returns the zero value for a text that is no bookmark.
 func parseBookmark(text string) bookmark {
-	id, digits, _ := strings.Cut(text, ".")
+	id, rest, _ := strings.Cut(text, ".")
+	digits, cluster, _ := strings.Cut(rest, ".")
 	count, err := strconv.ParseUint(digits, 10, 64)
 	if err != nil {
 		return bookmark{}
 	}
-	return bookmark{ID: id, Count: count}
+	return bookmark{ID: id, Count: count, Cluster: cluster}
 }
 
 // continues reports whether a database with the bookmark b has everything that it had at an earlier one.
@@ -103,6 +109,10 @@ type bookmarkKeeper struct {
 	calls      *callMonitor
 	// stateForCrash returns what to save with a bookmark while the node runs.
 	stateForCrash func() savedState
+	// clusterID returns "" until the node knows its cluster.
+	clusterID func() string
+	// formerCluster is the Cluster of a bookmark that open has found without a record. It does not change afterwards.
+	formerCluster string
 
 	// expected is nil from a loss of data until the database has a new bookmark.
 	expected atomic.Pointer[bookmark]
@@ -134,6 +144,7 @@ func (k *bookmarkKeeper) open(ctx context.Context) (savedState, error) {
 	}
 	switch found := parseBookmark(text); {
 	case last == nil: // The node is new, or its build had no bookmarks. Nothing says that the data is old.
+		k.formerCluster = found.Cluster
 	case found.continues(last.Bookmark):
 		k.expected.Store(&last.Bookmark)
 		last.Replicas = last.validReplicas(found)
@@ -211,7 +222,8 @@ func (k *bookmarkKeeper) increment(ctx context.Context, state savedState) error 
 	if err != nil {
 		return err
 	}
-	return k.replace(ctx, found.String(), bookmark{ID: found.ID, Count: found.Count + 1}, state)
+	next := bookmark{ID: found.ID, Count: found.Count + 1, Cluster: cmp.Or(clusterTag(k.clusterID()), found.Cluster)}
+	return k.replace(ctx, found.String(), next, state)
 }
 
 // check returns the stored bookmark if it is valid. Otherwise it reports the loss, once, and replaces the bookmark.
@@ -242,11 +254,14 @@ func (k *bookmarkKeeper) reportLoss() error {
 
 // adopt gives the database a bookmark that no dump has.
 func (k *bookmarkKeeper) adopt(ctx context.Context, old string) error {
-	return k.replace(ctx, old, bookmark{ID: rand.Text()}, savedState{})
+	return k.replace(ctx, old, bookmark{ID: rand.Text(), Cluster: parseBookmark(old).Cluster}, savedState{})
 }
 
 // replace stores a bookmark in the database, and then in DataDir.
 func (k *bookmarkKeeper) replace(ctx context.Context, old string, next bookmark, state savedState) error {
+	if err := ctx.Err(); err != nil { // No record would follow, and the one in DataDir would lose its positions.
+		return err
+	}
 	err := k.calls.run(ctx, methodSwap, allPartitions, func(*call) error {
 		if err := k.backend.SwapBookmark(ctx, old, next.String()); err != nil {
 			return err

@@ -12,10 +12,12 @@
 //
 // When node-3 returns, it tells node-2 the number of its last change. Node-2 keeps its latest changes in memory, and
 // sends only those that node-3 has missed. That is a catch-up. If that is not safe, node-3 copies the partition,
-// with Save and Load: after a crash, a long absence or a loss of data, or if it has a change that node-2 lacks.
-// A restarted node can catch up only if its backend is a [Bookmarker].
+// with Save and Load: after a long absence or a loss of data, or if it may have a change that node-2 lacks.
+// A restarted node can catch up only if its backend is a [Bookmarker]. After a crash it can do so only in the
+// partitions that have kept their primary.
 //
-// No acknowledged write is lost while one in-sync replica keeps its data. But the package keeps no log. A write that
-// has failed may be on only some replicas, and can appear or disappear in a later failover. If you need the replicas to
-// agree on those too, or rules that span several keys, use package replica/statemachine.
+// No acknowledged write is lost while one in-sync replica keeps its data. But the package keeps no log, so a
+// write that has failed may be on only some replicas. The primary then lets each follower that differs catch up or
+// copy, as soon as the partition can spare it. If the primary changes before that repair ends, a failed write that
+// somebody has read can vanish. If that is too weak, or a rule spans several keys, use package replica/statemachine.
 package store

@@ -8,6 +8,8 @@ import (
 	"fmt"
 	"io"
 	"maps"
+	"os"
+	"path/filepath"
 	"slices"
 	"strings"
 	"sync"
@@ -82,12 +84,16 @@ func (d *database) Apply(ctx context.Context, changes []store.Change) error {
 	if err := d.before(ctx, "Apply", -1, changes); err != nil {
 		return err
 	}
+	d.store(changes)
+	return nil
+}
+
+func (d *database) store(changes []store.Change) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	for _, c := range changes {
 		d.setLocked(c.Partition, c.Key, string(c.Data))
 	}
-	return nil
 }
 
 func (d *database) setLocked(partition int, key, value string) {
@@ -220,6 +226,7 @@ func run(t *testing.T, s setup, test func(t *testing.T, l *lab)) {
 		}
 		test(t, l)
 		l.awaitHealth()
+		l.awaitEquality(time.Minute)
 		l.checkReplicas()
 	})
 }
@@ -363,12 +370,32 @@ func (l *lab) await(what string, timeout time.Duration, condition func() bool) {
 
 func (l *lab) awaitHealth() {
 	l.t.Helper()
-	l.await("all replicas are in sync", 20*time.Minute, func() bool {
-		return !slices.ContainsFunc(l.latest().Partitions, func(p *clusterkit.Partition) bool {
-			return p.InSync() < 3 || p.Move != nil
+	l.await("all replicas are in sync", 20*time.Minute, l.isSettled)
+	l.WaitHealthy()
+}
+
+func (l *lab) isSettled() bool {
+	return !slices.ContainsFunc(l.latest().Partitions, func(p *clusterkit.Partition) bool {
+		return p.InSync() < 3 || p.Move != nil
+	})
+}
+
+// differs reports whether an in-sync replica has other rows than its primary.
+func (l *lab) differs() bool {
+	rowsOf := func(nodeID string, partition int) map[string]string {
+		return l.databases[indexOf(nodeID)].dump().rows[partition]
+	}
+	return slices.ContainsFunc(l.latest().Partitions, func(p *clusterkit.Partition) bool {
+		return slices.ContainsFunc(p.Replicas, func(r topology.Replica) bool {
+			return r.State == clusterkit.ReplicaInSync && !maps.Equal(rowsOf(r.Node, p.Index), rowsOf(p.Primary, p.Index))
 		})
 	})
-	l.WaitHealthy()
+}
+
+// awaitEquality waits until all replicas are in sync and equal.
+func (l *lab) awaitEquality(timeout time.Duration) {
+	l.t.Helper()
+	l.await("the replicas are equal", timeout, func() bool { return l.isSettled() && !l.differs() })
 }
 
 // awaitProblem waits until health, on another node, names a node and a text.
@@ -396,6 +423,18 @@ func (l *lab) stop(nodes ...int) {
 func (l *lab) start(nodes ...int) {
 	l.t.Helper()
 	if err := l.Start(nodes...); err != nil {
+		l.t.Fatal(err)
+	}
+}
+
+// recordPath returns the file in which a node keeps its bookmark and its positions.
+func (l *lab) recordPath(node int) string { return filepath.Join(l.DataDir(node), "store.json") }
+
+// killAndForget kills a node, and deletes its positions. It keeps its data, and must copy everything.
+func (l *lab) killAndForget(node int) {
+	l.t.Helper()
+	l.Kill(node)
+	if err := os.Remove(l.recordPath(node)); err != nil {
 		l.t.Fatal(err)
 	}
 }

@@ -67,7 +67,8 @@ func (s *Store) open(start uint64, isVolatile bool, recordLoss func() error) (er
 	}
 	s.bookmarks = &bookmarkKeeper{
 		backend: bookmarker, path: path, start: start, recordLoss: recordLoss, logger: s.logger, calls: s.calls,
-		stateForCrash: s.stateForCrash, writing: make(chan struct{}, 1), saved: make(map[int]savedProgress),
+		stateForCrash: s.stateForCrash, clusterID: func() string { return s.ownership.Topology().ClusterID },
+		writing: make(chan struct{}, 1), saved: make(map[int]savedProgress),
 	}
 	err = s.within(s.lifetime, 2*probeTimeout, func(ctx context.Context) error {
 		state, err := s.bookmarks.open(ctx)
@@ -153,6 +154,9 @@ func (a attachment) Run(ctx context.Context) error {
 		a.goroutines.Go(a.probeDatabase)
 		a.goroutines.Go(a.advanceBookmark)
 		a.goroutines.Go(a.checkReads)
+		if former := a.bookmarks.formerCluster; former != "" {
+			a.goroutines.Go(func() { a.dropLeftovers(former) })
+		}
 	}
 	<-ctx.Done()
 	a.endLifetime()

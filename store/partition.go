@@ -176,7 +176,7 @@ func (s *Store) onTransition(ctx context.Context, t clusterkit.Transition) error
 	case clusterkit.RoleLearner:
 		return s.learn(ctx, t)
 	case clusterkit.RoleNone:
-		return s.drop(ctx, t.Partition)
+		return s.exclusively(ctx, t.Partition, func() error { return s.dropPartition(ctx, t.Partition) })
 	}
 	return nil
 }
@@ -198,13 +198,12 @@ func (s *Store) promote(ctx context.Context, t clusterkit.Transition) error {
 	})
 }
 
-func (s *Store) drop(ctx context.Context, index int) error {
-	return s.exclusively(ctx, index, func() error {
-		if err := s.eraseProgress(ctx, index); err != nil {
-			return err
-		}
-		return s.calls.run(ctx, methodDrop, index, func(*call) error { return s.backend.Drop(ctx, index) })
-	})
+// dropPartition deletes a replica's data. The caller has the exclusive right to change the replica.
+func (s *Store) dropPartition(ctx context.Context, index int) error {
+	if err := s.eraseProgress(ctx, index); err != nil {
+		return err
+	}
+	return s.calls.run(ctx, methodDrop, index, func(*call) error { return s.backend.Drop(ctx, index) })
 }
 
 // loadPartition replaces a replica's data with the output of Save, and leaves its progress unknown. The caller has the

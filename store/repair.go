@@ -55,8 +55,8 @@ type standing uint8
 const (
 	standingUnclear standing = iota // it has not responded, is still applying changes, or its backend fails
 	standingEqual
-	standingHasGap   // a catch-up may repair it
-	standingIsUnsure // it needs a copy
+	standingHasGap // a catch-up may repair it
+	standingNeedsCopy
 )
 
 // standingTo compares a follower with its primary. The primary may have made further changes since.
@@ -66,7 +66,7 @@ func (p *partition) standingTo(primary target) standing {
 	case p.isAssumed:
 		return standingUnclear
 	case !have.isKnown:
-		return standingIsUnsure
+		return standingNeedsCopy
 	case !have.isExact():
 		return standingHasGap
 	case have.complete.Epoch == primary.Epoch && !primary.At.isAfter(have.complete):
@@ -78,7 +78,7 @@ func (p *partition) standingTo(primary target) standing {
 	case primary.At.isAfter(have.complete):
 		return standingHasGap
 	}
-	return standingIsUnsure // It has a change of a former primary, which this one lacks.
+	return standingNeedsCopy // It has a change of a former primary, which this one lacks.
 }
 
 // serveComparison responds to one compareRequest.

@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"os"
-	"path/filepath"
 	"strings"
 	"testing"
 	"time"
@@ -30,7 +29,21 @@ func TestReturn_ARollingRestartCopiesNothing(t *testing.T) {
 func TestReturn_CatchesUpOrCopies(t *testing.T) {
 	stop := func(l *lab) { l.stop(1) }
 	start := func(l *lab) { l.start(1) }
-	recordPath := func(l *lab) string { return filepath.Join(l.DataDir(1), "store.json") }
+	crash := func(l *lab) { l.Kill(1) }
+	crashWithOlderRecord := func(advances int) func(*lab) {
+		return func(l *lab) {
+			time.Sleep(time.Second)
+			old, err := os.ReadFile(l.recordPath(1))
+			for range advances {
+				l.mustWrite("key", "value")
+				time.Sleep(time.Second)
+			}
+			l.Kill(1)
+			if err := errors.Join(err, os.WriteFile(l.recordPath(1), old, 0o600)); err != nil {
+				l.t.Fatal(err)
+			}
+		}
+	}
 	reportsLoss := func(node *clusterkit.ClusterKit) {
 		if err := node.ReportDataLoss(context.Background()); err != nil {
 			panic(err)
@@ -43,7 +56,29 @@ func TestReturn_CatchesUpOrCopies(t *testing.T) {
 	}{
 		"clean stop": {leave: stop, comeBack: start},
 		"short cut":  {leave: func(l *lab) { l.Partition(1); time.Sleep(5 * time.Second) }, comeBack: (*lab).heal},
-		"crash":      {leave: func(l *lab) { l.Kill(1) }, comeBack: start, copies: 6},
+		"crash":      {leave: crash, comeBack: start, copies: 2}, // It has led two partitions.
+		"crash, and a start before the database": {leave: crash, copies: 2, comeBack: func(l *lab) {
+			l.databases[1].setInterceptor(func(context.Context, string, int, []store.Change) error { return errBroken })
+			if l.Start(1) == nil {
+				l.t.Fatal("the node has started without its database")
+			}
+			l.databases[1].repair()
+			l.start(1)
+		}},
+		"crash between the bookmark and its record": {comeBack: start, copies: 2, leave: crashWithOlderRecord(1)},
+		"crash, and an older record":                {comeBack: start, copies: 6, leave: crashWithOlderRecord(2)},
+		"crash without a bookmark":                  {setup: setup{onlyFourMethods: true}, leave: crash, comeBack: start, copies: 6},
+		"crash after a reported loss": {comeBack: start, copies: 6, leave: func(l *lab) {
+			time.Sleep(time.Second)
+			l.Partition(1) // The node does not get to copy, or to save its state.
+			l.databases[1].onMethod("SwapBookmark", func(context.Context, int, []store.Change) error { return errBroken })
+			defer l.databases[1].repair()
+			ctx, cancel := context.WithTimeout(l.t.Context(), time.Millisecond)
+			defer cancel()
+			_ = l.Node(1).ReportDataLoss(ctx) // It is in DataDir, although it cannot be committed.
+			l.Kill(1)
+			l.Heal()
+		}},
 		"long absence": {
 			setup: setup{options: store.Options{HistoryBytes: 400}}, leave: stop, comeBack: start, copies: 6,
 		},
@@ -65,10 +100,10 @@ func TestReturn_CatchesUpOrCopies(t *testing.T) {
 		}},
 		"positions of an earlier stop": {comeBack: start, copies: 6, leave: func(l *lab) {
 			l.stop(1)
-			old, err := os.ReadFile(recordPath(l))
+			old, err := os.ReadFile(l.recordPath(1))
 			l.start(1)
 			l.Kill(1)
-			if err := errors.Join(err, os.WriteFile(recordPath(l), old, 0o600)); err != nil {
+			if err := errors.Join(err, os.WriteFile(l.recordPath(1), old, 0o600)); err != nil {
 				l.t.Fatal(err)
 			}
 		}},
@@ -177,6 +212,40 @@ func TestReturn_AnOldDumpNeverWins(t *testing.T) {
 	}
 }
 
+func TestReturn_WithoutDataDirDropsOnlyTheRowsOfItsOwnCluster(t *testing.T) {
+	for _, isOwn := range []bool{true, false} {
+		t.Run(fmt.Sprint("own=", isOwn), func(t *testing.T) {
+			run(t, setup{nodes: 4}, func(t *testing.T, l *lab) {
+				l.fill("key")
+				l.Kill(1)
+				if err := os.RemoveAll(l.DataDir(1)); err != nil {
+					t.Fatal(err)
+				}
+				kept := l.databases[1].dump()
+				for partition := range 6 { // The node cannot get all of these back.
+					kept.rows[partition] = map[string]string{l.keyIn(partition, "key"): "value"}
+				}
+				if !isOwn {
+					kept.bookmark += "0"
+				}
+				l.databases[1].restore(kept)
+				l.start(1)
+				time.Sleep(time.Minute)
+				l.awaitHealth()
+				leftovers := 0
+				for partition := range l.databases[1].dump().rows {
+					if !l.isInSync(partition, 1) {
+						leftovers++
+					}
+				}
+				if (leftovers == 0) != isOwn {
+					t.Errorf("the node has kept %d partitions that it does not hold", leftovers)
+				}
+			})
+		})
+	}
+}
+
 func TestBookmark_RevealsADatabaseThatIsReplacedWhileItsNodeRuns(t *testing.T) {
 	for _, isEmptied := range []bool{true, false} {
 		t.Run(fmt.Sprint("emptied=", isEmptied), func(t *testing.T) {
@@ -213,7 +282,7 @@ func TestBookmark_KeepsAnEmptiedPrimaryFromBeingCopied(t *testing.T) {
 			}
 			return nil
 		})
-		l.Kill(learner)
+		l.killAndForget(learner)
 		l.start(learner)
 	})
 }
@@ -262,7 +331,7 @@ func TestStart_FailsWithAClearError(t *testing.T) {
 		expect(errBroken.Error())
 		l.databases[1].repair()
 
-		path := filepath.Join(l.DataDir(1), "store.json")
+		path := l.recordPath(1)
 		record, _ := os.ReadFile(path)
 		for content, want := range map[string]string{"{": "is damaged", `{"Format":1}`: "has format 1"} {
 			if err := os.WriteFile(path, []byte(content), 0o600); err != nil {

@@ -46,7 +46,8 @@ type Backend interface {
 	//
 	// After an error, the store tries again with smaller batches, so a change that Apply rejects fails only its own
 	// write. Reject a change with an error that wraps clusterkit.ErrInvalid. Any other error says that the database
-	// may be broken, and may have stored the change. After 2 s of those and no success, the primary role moves.
+	// may be broken, and may have stored the change. The primary then repeats the change every second, until it or a
+	// later one of its key succeeds. After 2 s of failed writes and no success, the primary role moves.
 	Apply(ctx context.Context, changes []Change) error
 	// Save writes the data of a partition, in any format that Load reads. Apply runs concurrently, and the output
 	// may have any of its changes, so a scan in pages is as good as a snapshot. ctx ends when the copy is abandoned.
@@ -62,10 +63,11 @@ type Backend interface {
 // Bookmarker is a [Backend] that keeps a string of at most 64 ASCII bytes for the store, with its data, so
 // that emptying or restoring the data also affects the string. Implement it for any database that outlives the process.
 //
-// The bookmark shows that the database is still the one that the node has written to. So a node that restarts after
-// a clean stop fetches only the changes that it has missed. And if someone empties the database or restores an old
-// dump, the node notices that, serves nothing from it, and copies its partitions again. Without a bookmark, each
-// restart copies everything, and you must call ClusterKit.ReportDataLoss yourself.
+// The bookmark shows that the database is still the one that the node has written to. So a node that restarts
+// fetches only the changes that it has missed, and writes need not wait for a copy after a power failure. And if
+// someone empties the database or restores an old dump, the node notices that, serves nothing from it, and copies its
+// partitions again. Without a bookmark, each restart copies everything, and you must call ClusterKit.ReportDataLoss
+// yourself.
 //
 // The store reads the bookmark before the node joins, and Start fails if it cannot. It then reads it twice a second,
 // and reports clusterkit.ImpairmentStoreDown while that fails. To keep reads from seeing a database that was emptied
@@ -196,9 +198,9 @@ func New(node *clusterkit.ClusterKit, backend Backend, options Options) (*Store,
 //   - ErrInvalid if the change exceeds [MaxChangeBytes], or if Apply has rejected it with that error.
 //   - ctx.Err() by itself.
 //
-// Any other error matches ErrUnknown, and also the error of Apply if that was the cause. The change may then be on only
-// some replicas, and can appear or disappear in a later failover, so write again until it succeeds. If that is not
-// enough, use a state machine of package replica/statemachine.
+// Any other error matches ErrUnknown, and also the error of Apply if that was the cause. The change may then have taken
+// effect, or take effect until the next write of the key succeeds, so write again. The store makes its replicas equal
+// by itself, but the change can vanish if the primary changes before that.
 func (s *Store) Write(ctx context.Context, key string, change []byte) error {
 	if err := checkSize(key, change); err != nil {
 		return err
@@ -209,7 +211,11 @@ func (s *Store) Write(ctx context.Context, key string, change []byte) error {
 }
 
 // Update is like [Store.Write], but first calls decide, which reads the key from the backend and returns the change.
-// No other write of the key runs between the two, so an increment is never lost.
+// No other write of the key runs between the two, so an increment is never lost. But one that is repeated after
+// ErrUnknown can count twice, so store an ID of the request with the result, as docs/own-storage.md shows.
+//
+// With a [Bookmarker], Update also reads the bookmark, and returns ErrUnavailable if the database has been emptied.
+// Concurrent updates share that read.
 //
 // If decide returns an error, Update writes nothing, and returns that error. The context of decide ends with ctx, or
 // when the node loses the partition. Decide must not write the same key itself.

@@ -160,6 +160,9 @@ func TestUpdate_LosesNoIncrement(t *testing.T) {
 
 		// A change whose writer has given up no longer locks its key, but the next update must still see it.
 		l.databases[primary].setInterceptor(func(ctx context.Context, method string, _ int, _ []store.Change) error {
+			if method != "Apply" {
+				return nil
+			}
 			l.databases[primary].repair()
 			return pause(ctx, 3*time.Second)
 		})
@@ -294,7 +297,7 @@ func TestCopy_AFaultAffectsOnlyItsReplica(t *testing.T) {
 					faulty = learner
 				}
 				breakMethod(faulty, method)
-				l.Kill(learner)
+				l.killAndForget(learner)
 				l.start(learner)
 				failed := l.underLoad(1, 500*time.Millisecond, 0, func() {
 					l.awaitProblem(faulty, "store method "+method)
@@ -341,7 +344,7 @@ func TestCopy_TakesMinutesUnderLoad(t *testing.T) {
 				l.databases[learner].setInterceptor(func(ctx context.Context, _ string, _ int, c []store.Change) error {
 					return pause(ctx, time.Duration(len(c))*perChange)
 				})
-				l.Kill(learner)
+				l.killAndForget(learner)
 				l.start(learner)
 				var writers sync.WaitGroup
 				deadline := time.Now().Add(15 * time.Minute)
@@ -365,7 +368,7 @@ func TestCopy_TakesMinutesUnderLoad(t *testing.T) {
 func TestCopy_EndsAlthoughChangesArriveDuringEachCall(t *testing.T) {
 	run(t, setup{}, func(t *testing.T, l *lab) {
 		_, learner := l.roles(0)
-		l.Kill(learner)
+		l.killAndForget(learner)
 		l.databases[learner].setInterceptor(func(ctx context.Context, method string, _ int, _ []store.Change) error {
 			times := map[string]time.Duration{"Load": 5 * time.Second, "Apply": 300 * time.Millisecond}
 			return pause(ctx, times[method])
@@ -453,7 +456,7 @@ func TestMetrics_CountChangesCatchUpsAndCopies(t *testing.T) {
 		l.start(1)
 		l.awaitHealth()
 		expect("/metrics", "store_changes_total 6\n", "store_catch_ups_total 6\n", "store_copies_total 0\n")
-		l.Kill(1)
+		l.killAndForget(1)
 		l.start(1)
 		l.awaitHealth()
 		expect("/status", `"store":{"catch_ups":0,"changes":0,"copies":6}`)

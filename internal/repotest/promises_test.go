@@ -23,6 +23,10 @@ var guarantees = map[string][]string{
 	"A damaged file of a table is repaired": {
 		"TestRepair_ReplacesOnlyTheDamagedSpan", "TestKeyLostOnAllReplicas_GetsErrDamaged",
 	},
+	"The replicas of a store become equal after a failed write.": {
+		"TestRepair_BringsAFailedWriteToAllReplicas", "TestRepair_WaitsUntilThePartitionCanSpareTheFollower",
+		"TestRandomFaults",
+	},
 	"A stalled log stalls no work of a node.": {
 		"TestLogger_StallDelaysOneCallerAndDropsTheExcess", "TestStalledLog_MetricCountsTheDroppedRecords",
 		"TestMatrix",

@@ -19,6 +19,8 @@ type mutation struct {
 	edits  []edit
 	// cell must then fail, with an output that matches the regular expression symptom.
 	cell, symptom string
+	// storeTest takes the place of cell for a defect that needs exact timing. It names a test of package store.
+	storeTest string
 }
 
 // edit replaces the only occurrence of correct in a file of the module.
@@ -28,6 +30,9 @@ const (
 	lostWrites = `acknowledged writes are lost although a node had them`
 	// staleReplica is the symptom of a replica that lacks a write, whether or not it has become the primary.
 	staleReplica = `(lacks the acknowledged key|` + lostWrites + `)`
+	// unequalReplicas and wrongValue are symptoms in the tests of package store.
+	unequalReplicas = "still waiting until the replicas are equal"
+	wrongValue      = `has ".*" for .* in partition-\d+, want`
 )
 
 // mutations are the known defects. Their cells are part of the short run, so CI finds them too.
@@ -331,6 +336,88 @@ var mutations = []mutation{
 		}},
 		cell: "durable-backend/restored-disk/3-nodes", symptom: staleReplica,
 	},
+	{
+		defect:    "a failed send leads to no comparison",
+		edits:     []edit{{"store/link.go", "ls.failures.Add(1)", ""}},
+		storeTest: "TestRepair_BringsAFailedWriteToAllReplicas", symptom: unequalReplicas,
+	},
+	{
+		defect:    "a new position leads to no comparison",
+		edits:     []edit{{"store/partition.go", "p.newSeries++", ""}},
+		storeTest: "TestRepeat_GivesUpForACopy", symptom: unequalReplicas,
+	},
+	{
+		defect:    "a repair begins while the databases still fail",
+		edits:     []edit{{"store/repair.go", "Add(-quietPeriod)", "Add(0)"}},
+		storeTest: "TestRepair_WaitsForTheEndOfTheFault", symptom: "a follower is out",
+	},
+	{
+		defect:    "a repair counts on a follower that has not responded",
+		edits:     []edit{{"store/repair.go", "working <= t.Min", "working < t.Min"}},
+		storeTest: "TestFollowerToRepair", symptom: "the other may not work",
+	},
+	{
+		defect:    "a failed change is not repeated",
+		edits:     []edit{{"store/lifecycle.go", "a.goroutines.Go(a.repeatFailedChanges)", ""}},
+		storeTest: "TestRepair_BringsAFailedWriteToAllReplicas", symptom: unequalReplicas,
+	},
+	{
+		defect:    "a repeat overwrites a later write",
+		edits:     []edit{{"store/repeat.go", "p.failed[f.Key] != f ||", "p == nil ||"}},
+		storeTest: "TestRepeat_NeverOverwritesALaterWrite", symptom: wrongValue,
+	},
+	{
+		defect:    "a failed repeat blames its node",
+		edits:     []edit{{"store/apply.go", "if !c.write.isRepeat {", "if true {"}},
+		storeTest: "TestRepeat_OfAChangeThatAlwaysFailsHarmsNobody",
+		symptom:   "(is suspended|has a new primary|have copied)",
+	},
+	{
+		defect:    "a copy hides a failed change",
+		edits:     []edit{{"store/learner.go", "p.progress.unsureIn = l.transition.Epoch", ""}},
+		storeTest: "TestCopy_WithAnUnnumberedChangeIsNotTakenForEqual", symptom: unequalReplicas,
+	},
+	{
+		defect:    "a copy hides a change that is being applied",
+		edits:     []edit{{"store/transfer.go", "return !p.isBusy() ||", "return true ||"}},
+		storeTest: "TestCopy_WithAnUnnumberedChangeIsNotTakenForEqual", symptom: unequalReplicas,
+	},
+	{
+		defect:    "an update trusts an emptied database",
+		edits:     []edit{{"store/store.go", "s.confirmRead(ctx)", "nil"}},
+		storeTest: "TestUpdate_ReplicatesNothingFromAnEmptiedDatabase",
+		symptom:   "(the update has succeeded|" + wrongValue + ")",
+	},
+	{
+		defect:    "a valid bookmark proves nothing after a crash",
+		edits:     []edit{{"internal/node/data_loss.go", "true, proof.Incarnation", "true, 0"}},
+		storeTest: "TestCrash_OfAllNodesRefusesNoWriteForACopy", symptom: "writes have failed for",
+	},
+	{
+		defect:    "a crashed follower has no position",
+		edits:     []edit{{"store/partition.go", "have.unsureIn == 0 ||", "true ||"}},
+		storeTest: "TestReturn_CatchesUpOrCopies", symptom: "has copied 6 partitions, want 2",
+	},
+	{
+		defect:    "a position survives Load",
+		edits:     []edit{{"store/partition.go", "s.bookmarks.erase(ctx, index)", "nil"}},
+		storeTest: "TestCrash_DuringLoadLeavesNoPosition", symptom: unequalReplicas,
+	},
+	{
+		defect:    "a position from before a crash is used in a later epoch",
+		edits:     []edit{{"store/position.go", "p.unsureIn != 0 && p.unsureIn != epoch", "false"}},
+		storeTest: "TestCatchUp_AlwaysEndsEqualToThePrimary", symptom: `seed \d+, step`,
+	},
+	{
+		defect:    "a position survives a reported loss",
+		edits:     []edit{{"store/lifecycle.go", "state.Generation != s.generation", "false"}},
+		storeTest: "TestReturn_CatchesUpOrCopies", symptom: "has copied . partitions, want 6",
+	},
+	{
+		defect:    "a node drops the rows of another cluster",
+		edits:     []edit{{"store/leftovers.go", "clusterTag(t.ClusterID) != formerCluster", "false"}},
+		storeTest: "TestReturn_WithoutDataDirDropsOnlyTheRowsOfItsOwnCluster", symptom: "has kept 0 partitions",
+	},
 }
 
 // TestMutations shows that the checks of the matrix can fail. For each defect, it compiles the library with a fix
@@ -344,13 +431,17 @@ func TestMutations(t *testing.T) {
 			if !*mutateFlag {
 				return
 			}
+			name, pattern, dir := m.cell, "^TestMatrix$/^"+m.cell+"$", "."
+			if m.storeTest != "" {
+				name, pattern, dir = m.storeTest, "^"+m.storeTest+"$", "../../../store"
+			}
 			output, err := exec.CommandContext(t.Context(), "go", "test", "-overlay", overlay, "-vet=off", "-failfast",
-				"-short", runs, "-run", "^TestMatrix$/^"+m.cell+"$", ".").CombinedOutput()
+				"-short", runs, "-run", pattern, dir).CombinedOutput()
 			line := regexp.MustCompile(`.*` + m.symptom + `.*`).Find(output)
 			if err == nil || line == nil {
-				t.Fatalf("%s has not failed with %q:\n%s", m.cell, m.symptom, output)
+				t.Fatalf("%s has not failed with %q:\n%s", name, m.symptom, output)
 			}
-			t.Logf("%s: %s", m.cell, strings.TrimSpace(string(line)))
+			t.Logf("%s: %s", name, strings.TrimSpace(string(line)))
 		})
 	}
 }

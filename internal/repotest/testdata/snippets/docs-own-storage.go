@@ -4,7 +4,6 @@ package snippets
 import (
 	"context"
 	"io"
-	"strconv"
 	"testing"
 
 	"github.com/skshohagmiah/clusterkit"
@@ -15,10 +14,7 @@ import (
 var (
 	ck         *clusterkit.ClusterKit
 	replicated *store.Store
-	backend    interface {
-		store.Backend
-		Count(ctx context.Context, partition int, key string) (int, error)
-	}
+	backend    store.Backend
 )
 
 type KV struct{}

@@ -1,0 +1,67 @@
+package store
+
+import (
+	"crypto/sha256"
+	"encoding/hex"
+	"slices"
+
+	"github.com/skshohagmiah/clusterkit/internal/util/wakeup"
+)
+
+// clusterTagBytes leaves room in a bookmark for the ID and the count.
+const clusterTagBytes = 8
+
+// clusterTag returns the name of a cluster in a bookmark, or "" if the ID is not known yet.
+func clusterTag(clusterID string) string {
+	if clusterID == "" {
+		return ""
+	}
+	sum := sha256.Sum256([]byte(clusterID))
+	return hex.EncodeToString(sum[:clusterTagBytes])
+}
+
+// dropLeftovers cleans up after a node that has lost its DataDir, but not its database. The cluster takes it for a new
+// node, and so never tells it to drop its former partitions. formerCluster is the tag in the bookmark that it has found.
+//
+// A database of another cluster is left alone, because it may have the only copy of its rows. For the same reason, a
+// partition must have all its replicas elsewhere, and must never have lost writes.
+func (s *Store) dropLeftovers(formerCluster string) {
+	isRegistered := func() (bool, error) { return s.isRegisteredIn(s.ownership.Topology()), nil }
+	if s.ownership.WaitUntil(s.lifetime, isRegistered) != nil {
+		return
+	}
+	t := s.ownership.Topology()
+	if clusterTag(t.ClusterID) != formerCluster {
+		return
+	}
+	remaining := make([]int, len(t.Partitions))
+	for index := range remaining {
+		remaining[index] = index
+	}
+	for len(remaining) > 0 && wakeup.Sleep(s.lifetime, probeInterval) {
+		remaining = slices.DeleteFunc(remaining, s.dropLeftover)
+	}
+}
+
+// dropLeftover drops a partition if that is safe now. It returns false if it is worth another try.
+func (s *Store) dropLeftover(index int) (isDone bool) {
+	hasHadRole := !s.lockPartition(index).isAssumed // The end of that role drops the partition.
+	s.mu.Unlock()
+	if hasHadRole {
+		return true
+	}
+	err := s.exclusively(s.lifetime, index, func() error {
+		t := s.ownership.Topology()
+		p := t.Partitions[index]
+		if p.Losses > 0 {
+			isDone = true
+			return nil
+		}
+		if p.Primary == "" || p.Replica(s.host.ID()) != nil || p.InSync() < t.Config.ReplicationFactor {
+			return nil
+		}
+		isDone = true
+		return s.dropPartition(s.lifetime, index)
+	})
+	return isDone && err == nil
+}
