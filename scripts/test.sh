@@ -10,9 +10,9 @@ cd "$(dirname "$0")/.."
 
 quick="vet components features"
 ci="lint system race crashes+redis alerts" # crashes and redis mostly wait
-long="full matrix matrix-short-lease sequences mutations histories engine-histories race-system race-tables race-rest
-	portable peers gin sqlite postgres cross install release-check faults upgrade soak monitoring attack page
-	browser"
+long="full matrix matrix-short-lease sequences mutations histories store-histories engine-histories race-system
+	race-tables race-rest portable peers gin sqlite postgres cross install release-check faults upgrade soak monitoring
+	attack page browser"
 
 # The directory of a test decides its tier. Most tests in these directories run whole clusters or compile programs,
 # like those of the other modules. All other directories of the library are in the quick tier.
@@ -178,6 +178,10 @@ step_mutations() { ## put known defects back, and check that CI's cells of the m
 
 step_histories() { ## random faults in clusters with hooks (SEEDS=1000)
 	run_tests -count=1 -run TestHistories ./internal/systemtest/histories -args -seeds "${SEEDS:-1000}"
+}
+
+step_store-histories() { ## random faults in clusters with package store (SEEDS=200)
+	run_tests -count=1 -run TestRandomFaults ./internal/systemtest/stores -args -seeds "${SEEDS:-200}"
 }
 
 step_engine-histories() { ## random faults in the simulators of tables (SEEDS=10000)

@@ -1,0 +1,260 @@
+package stores
+
+import (
+	"context"
+	"errors"
+	"math/rand/v2"
+	"os"
+	"slices"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/skshohagmiah/clusterkit"
+)
+
+// fault is one kind of fault or operation.
+type fault struct {
+	name   string
+	weight int // how often it is drawn
+	// destroysData limits the fault to one per round, because a partition may have only two replicas in sync.
+	// Such a fault also needs a bookmark.
+	destroysData bool
+	inject       func(strike)
+}
+
+// faults lacks the two that docs/guarantees.md excludes: a dump that replaces a running database, and a dump that
+// returns together with an equally old DataDir.
+var faults = []fault{
+	{name: "kill one", weight: 2, inject: func(s strike) { s.restart(s.kill, s.nodes[:1]) }},
+	{name: "kill all", weight: 1, inject: func(s strike) { s.restart(s.kill, s.nodes) }},
+	{name: "stop one", weight: 3, inject: func(s strike) { s.restart(s.stop, s.nodes[:1]) }},
+	{name: "stop two", weight: 1, inject: func(s strike) { s.restart(s.stop, s.nodes[:2]) }},
+	{name: "stop all", weight: 1, inject: func(s strike) { s.restart(s.stop, s.nodes) }},
+
+	{name: "isolate one", weight: 2, inject: func(s strike) { s.Partition(s.nodes[0]) }},
+	{name: "isolate two", weight: 1, inject: func(s strike) { s.Partition(s.nodes[:2]...) }},
+	{name: "cut a link", weight: 2, inject: func(s strike) { s.Cut(s.nodes[0], s.nodes[1]) }},
+	{name: "delay one", weight: 1, inject: func(s strike) { s.Delay(s.nodes[0], s.pause/10) }},
+	{name: "heal the network", weight: 3, inject: func(s strike) { s.Heal() }},
+
+	{name: "break one database", weight: 3, inject: func(s strike) { s.breakDatabases(s.nodes[:1]) }},
+	{name: "break several databases", weight: 3, inject: func(s strike) {
+		s.breakDatabases(s.nodes[:2+s.rng.IntN(len(s.nodes)-1)])
+	}},
+
+	{name: "move partitions", weight: 2, inject: strike.movePartitions},
+	{name: "drain one", weight: 1, inject: func(s strike) {
+		s.operate(func(ctx context.Context, a clusterkit.Admin) error { return a.Drain(ctx, nodeID(s.nodes[0]), nil) })
+	}},
+	{name: "uncordon all", weight: 1, inject: func(s strike) { s.uncordon() }},
+	{name: "join", weight: 1, inject: strike.join},
+	{name: "split", weight: 2, inject: strike.split},
+
+	{name: "leave", weight: 1, destroysData: true, inject: strike.leave},
+	{name: "empty a running database", weight: 2, destroysData: true, inject: func(s strike) {
+		s.databases[s.nodes[0]].replace(contents{})
+	}},
+	{name: "stop one, and empty its database", weight: 1, destroysData: true, inject: func(s strike) {
+		s.restartWith(s.stop, contents{})
+	}},
+	{name: "stop one, and restore its dump", weight: 1, destroysData: true, inject: func(s strike) {
+		s.restartWith(s.stop, s.dumps[s.nodes[0]])
+	}},
+	{name: "kill one, and restore its dump", weight: 1, destroysData: true, inject: func(s strike) {
+		s.restartWith(s.kill, s.dumps[s.nodes[0]])
+	}},
+	{name: "stop one, and give it another's dump", weight: 1, destroysData: true, inject: func(s strike) {
+		s.restartWith(s.stop, s.databases[s.nodes[1]].dump())
+	}},
+	{name: "kill one, and delete its DataDir", weight: 1, destroysData: true, inject: func(s strike) {
+		s.restart(func(nodes ...int) { s.kill(nodes...); s.deleteDataDir(nodes[0]) }, s.nodes[:1])
+	}},
+	{name: "report a loss of data", weight: 1, destroysData: true, inject: func(s strike) {
+		s.callNode(s.nodes[0], (*clusterkit.ClusterKit).ReportDataLoss)
+	}},
+}
+
+// injector injects the faults of one round. They overlap, because each runs in the background.
+type injector struct {
+	*world
+	dumps        [maxNodes]contents    // from the beginning of the round
+	isBusy       [maxNodes]atomic.Bool // A task is stopping or starting the node.
+	tasks        sync.WaitGroup
+	hasDestroyed bool
+	isSplitting  atomic.Bool
+}
+
+// strike is one injection of a fault. It has its own generator, so that its choices do not affect later ones.
+type strike struct {
+	*injector
+	rng   *rand.Rand
+	nodes []int         // all, in a random order; the fault hits the first ones
+	pause time.Duration // how long the fault lasts, if it ends by itself
+}
+
+func pick[T any](rng *rand.Rand, choices ...T) T { return choices[rng.IntN(len(choices))] }
+
+// mostlyShort returns a duration up to limit, with an average of a quarter of it.
+func mostlyShort(rng *rand.Rand, limit time.Duration) time.Duration {
+	return time.Duration(rng.Float64() * rng.Float64() * float64(limit)).Round(time.Millisecond)
+}
+
+func (in *injector) injectRandomFault(seeds *rand.Rand) {
+	rng := rand.New(rand.NewPCG(seeds.Uint64(), 0))
+	var weighted []fault
+	for _, f := range faults {
+		if !f.destroysData || (!in.hasDestroyed && !in.noBookmark) {
+			weighted = append(weighted, slices.Repeat([]fault{f}, f.weight)...)
+		}
+	}
+	f := pick(rng, weighted...)
+	s := strike{injector: in, rng: rng, pause: mostlyShort(rng, 6*time.Second), nodes: rng.Perm(in.Len())}
+	in.notef("FAULT: %s, of the nodes %v, with a pause of %v", f.name, s.nodes, s.pause)
+	in.hasDestroyed = in.hasDestroyed || f.destroysData
+	f.inject(s)
+}
+
+// onNode runs a task in the background, unless the node is busy with another.
+func (in *injector) onNode(i int, task func()) {
+	if !in.isBusy[i].CompareAndSwap(false, true) {
+		in.notef("%s is busy with an earlier fault", nodeID(i))
+		return
+	}
+	in.tasks.Go(func() {
+		defer in.isBusy[i].Store(false)
+		task()
+	})
+}
+
+// callNode calls a node in the background. The other faults may make that fail.
+func (in *injector) callNode(i int, call func(*clusterkit.ClusterKit, context.Context) error) {
+	node := in.Node(i)
+	in.tasks.Go(func() {
+		ctx, cancel := context.WithTimeout(context.Background(), 5*time.Second)
+		defer cancel()
+		if err := call(node, ctx); err != nil {
+			in.notef("an operation on %s has failed: %.100v", nodeID(i), err)
+		}
+	})
+}
+
+// operate runs an operation on any node.
+func (in *injector) operate(operation func(context.Context, clusterkit.Admin) error) {
+	if running := in.Running(); len(running) > 0 {
+		in.callNode(running[rand.N(len(running))], func(node *clusterkit.ClusterKit, ctx context.Context) error {
+			return operation(ctx, node.Admin())
+		})
+	}
+}
+
+// revive starts a node unless it runs, as a supervisor does. A node that has left returns as a new one.
+func (in *injector) revive(i int) {
+	if in.isRunning(i) {
+		return
+	}
+	if i < in.Len() {
+		in.kill(i)
+	}
+	in.notef("%s starts", nodeID(i))
+	err := in.Start(i)
+	if err != nil {
+		in.notef("%.200v", err)
+		in.kill(i)
+	}
+	if errors.Is(err, clusterkit.ErrLeft) {
+		in.deleteDataDir(i)
+		in.databases[i].replace(contents{})
+	}
+}
+
+func (in *injector) deleteDataDir(i int) {
+	if err := os.RemoveAll(in.DataDir(i)); err != nil {
+		in.failf("%v", err)
+	}
+}
+
+func (in *injector) uncordon() {
+	for _, node := range in.topology().Nodes {
+		if node.Intent != "" {
+			in.operate(func(ctx context.Context, a clusterkit.Admin) error { return a.Uncordon(ctx, node.ID) })
+		}
+	}
+}
+
+func (s strike) restart(end func(...int), nodes []int) {
+	for _, i := range nodes {
+		s.onNode(i, func() {
+			end(i)
+			time.Sleep(s.pause)
+			s.revive(i)
+		})
+	}
+}
+
+// restartWith restarts the first node with other contents in its database.
+func (s strike) restartWith(end func(...int), c contents) {
+	s.restart(func(nodes ...int) { end(nodes...); s.databases[nodes[0]].replace(c) }, s.nodes[:1])
+}
+
+func (s strike) breakDatabases(nodes []int) {
+	c := pick(s.rng, down, flaky, flaky, hanging, slow, readOnly, noReply)
+	for _, i := range nodes {
+		s.notef("the database of %s is %s", nodeID(i), c)
+		s.databases[i].setCondition(c)
+		s.tasks.Go(func() {
+			time.Sleep(2 * s.pause)
+			s.databases[i].setCondition(sound)
+			s.notef("the database of %s is sound", nodeID(i))
+		})
+	}
+}
+
+func (s strike) movePartitions() {
+	for range 3 {
+		id, to := pick(s.rng, s.topology().Partitions...).ID, nodeID(pick(s.rng, s.nodes...))
+		s.operate(func(ctx context.Context, a clusterkit.Admin) error { return a.MovePartition(ctx, id, "", to) })
+	}
+}
+
+func (s strike) join() {
+	if i := s.Len(); i < maxNodes {
+		s.onNode(i, func() { s.revive(i) })
+	}
+}
+
+func (s strike) leave() {
+	if len(s.nodes) > 3 {
+		s.callNode(s.nodes[0], (*clusterkit.ClusterKit).Leave)
+	}
+}
+
+func (s strike) split() {
+	if count := len(s.topology().Partitions); count < 4*s.partitions {
+		s.isSplitting.Store(true)
+		s.operate(func(ctx context.Context, a clusterkit.Admin) error { return a.SplitPartitions(ctx, 2*count) })
+	}
+}
+
+// endFaults ends the faults, and waits until the cluster has recovered. It only starts nodes and cancels drains.
+func (in *injector) endFaults() {
+	const timeout = 6 * time.Minute
+	in.notef("the network heals, and no more faults follow")
+	in.Heal()
+	in.tasks.Wait()
+	for began := time.Now(); time.Since(began) < timeout; {
+		for i := range in.Len() {
+			in.onNode(i, func() { in.revive(i) })
+		}
+		in.uncordon()
+		in.tasks.Wait()
+		if _, ok := in.awaitCalm(time.Second, 10*time.Second); ok {
+			in.notef("the cluster has recovered")
+			for i := range in.databases {
+				in.databases[i].isReplaced.Store(false)
+			}
+			return
+		}
+	}
+	in.failf("the cluster waits for an operator, %v after the faults:%s", timeout, in.problems())
+}
