@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/skshohagmiah/clusterkit"
+	"github.com/skshohagmiah/clusterkit/internal/topology"
 )
 
 // fault is one kind of fault or operation.
@@ -176,7 +177,7 @@ func (in *injector) deleteDataDir(i int) {
 
 func (in *injector) uncordon() {
 	for _, node := range in.topology().Nodes {
-		if node.Intent != "" {
+		if node.Intent != topology.IntentNone {
 			in.operate(func(ctx context.Context, a clusterkit.Admin) error { return a.Uncordon(ctx, node.ID) })
 		}
 	}

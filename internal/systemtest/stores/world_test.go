@@ -15,9 +15,10 @@ import (
 
 	"github.com/skshohagmiah/clusterkit"
 	"github.com/skshohagmiah/clusterkit/clustertest"
+	"github.com/skshohagmiah/clusterkit/internal/tablehost"
 	"github.com/skshohagmiah/clusterkit/internal/testutil/bubble"
+	"github.com/skshohagmiah/clusterkit/internal/topology"
 	"github.com/skshohagmiah/clusterkit/store"
-	"github.com/skshohagmiah/clusterkit/topology"
 )
 
 var withLogs = flag.Bool("logs", false, "add the nodes' logs and the calls of their databases to a story")
@@ -52,7 +53,7 @@ type world struct {
 	ledger    ledger
 
 	mu       sync.Mutex
-	newest   *clusterkit.Topology
+	newest   *topology.Topology
 	story    []string
 	failures int
 }
@@ -61,7 +62,7 @@ type world struct {
 func run(t *testing.T, s settings, test func(*world)) {
 	t.Parallel()
 	bubble.Test(t, func(t *testing.T) {
-		w := &world{settings: s, t: t, began: time.Now(), newest: &clusterkit.Topology{}}
+		w := &world{settings: s, t: t, began: time.Now(), newest: &topology.Topology{}}
 		for i := range w.databases {
 			w.databases[i].rows = make(map[int]map[string]string)
 		}
@@ -161,18 +162,17 @@ func (l logWriter) Write(line []byte) (int, error) {
 	return len(line), nil
 }
 
-// topology returns the newest topology that any node has had, and notes how its partitions have changed.
-func (w *world) topology() *clusterkit.Topology {
-	var snapshots []*clusterkit.Topology
+// topology returns the newest topology that any node has had, and notes how its partitions have changed. It has the
+// library's own records, which explain why a replica may or may not return without a copy.
+func (w *world) topology() *topology.Topology {
+	var known []*topology.Topology
 	for i := range w.Len() {
-		if p := w.App(i); p != nil {
-			snapshots = append(snapshots, p.node.Snapshot())
-		}
+		known = append(known, tablehost.Of(w.Node(i)).Topology())
 	}
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	for _, t := range snapshots {
-		if t == nil || t.Version <= w.newest.Version {
+	for _, t := range known {
+		if t.Version <= w.newest.Version {
 			continue
 		}
 		for i, p := range t.Partitions {
@@ -185,10 +185,19 @@ func (w *world) topology() *clusterkit.Topology {
 	return w.newest
 }
 
-func describe(p *clusterkit.Partition) string {
+func describe(p *topology.Partition) string {
 	text := fmt.Sprintf("%s has the primary %q in epoch …%03d", p.ID, p.Primary, p.Epoch%1000)
 	for _, r := range p.Replicas {
 		text += fmt.Sprintf(", %s %v", r.Node, r.State)
+		if r.Missed {
+			text += " (missed a write)"
+		}
+		if r.UpToDate {
+			text += " (up to date)"
+		}
+		if r.Unverified {
+			text += " (unverified)"
+		}
 	}
 	return text
 }
@@ -241,8 +250,8 @@ func (w *world) isInSync() bool {
 // awaitCalm waits until the cluster has been in sync for a period, in which no partition has changed. It returns when
 // that period began, or false after the timeout.
 func (w *world) awaitCalm(period, timeout time.Duration) (since time.Time, ok bool) {
-	isSame := func(a, b *clusterkit.Partition) bool { return a.Version == b.Version }
-	var last []*clusterkit.Partition
+	isSame := func(a, b *topology.Partition) bool { return a.Version == b.Version }
+	var last []*topology.Partition
 	for deadline := time.Now().Add(timeout); time.Now().Before(deadline); time.Sleep(250 * time.Millisecond) {
 		switch partitions := w.topology().Partitions; {
 		case !w.isInSync():
@@ -286,7 +295,7 @@ func (w *world) checkConvergence() (inSyncSince time.Time) {
 }
 
 // compare fails the test if the rows of a replica differ from those of its primary.
-func (w *world) compare(p *clusterkit.Partition, node int, rows, primary map[string]string) {
+func (w *world) compare(p *topology.Partition, node int, rows, primary map[string]string) {
 	for _, key := range slices.AppendSeq(slices.Collect(maps.Keys(rows)), maps.Keys(primary)) {
 		if rows[key] != primary[key] {
 			w.failf("the replicas of %s differ: %s is %q on %s, and %q on the primary %s%s", p.ID, key,
@@ -319,7 +328,7 @@ func (w *world) audit(keys []string) {
 		for _, r := range t.Partitions[index].Replicas {
 			d := &w.databases[indexOf(r.Node)]
 			value, _ := d.get(index, key)
-			if r.State == clusterkit.ReplicaInSync && !d.isReplaced.Load() && w.topology() == t {
+			if r.State == topology.ReplicaInSync && !d.isReplaced.Load() && w.topology() == t {
 				w.check(fmt.Sprintf("the in-sync replica of partition-%d on %s", index, r.Node), key, value, before)
 			}
 		}
