@@ -45,14 +45,13 @@ var faults = []fault{
 	}},
 
 	{name: "move partitions", weight: 2, inject: strike.movePartitions},
-	{name: "drain one", weight: 1, inject: func(s strike) {
-		s.operate(func(ctx context.Context, a clusterkit.Admin) error { return a.Drain(ctx, nodeID(s.nodes[0]), nil) })
-	}},
+	{name: "drain one, if three remain", weight: 1, inject: func(s strike) { s.withSpareNode(s.drain) }},
+	{name: "one leaves, if three remain", weight: 1, inject: func(s strike) { s.withSpareNode(s.leave) }},
 	{name: "uncordon all", weight: 1, inject: func(s strike) { s.uncordon() }},
 	{name: "join", weight: 1, inject: strike.join},
 	{name: "split", weight: 2, inject: strike.split},
 
-	{name: "leave", weight: 1, destroysData: true, inject: strike.leave},
+	{name: "drain one", weight: 1, destroysData: true, inject: strike.drain},
 	{name: "empty a running database", weight: 2, destroysData: true, inject: func(s strike) {
 		s.databases[s.nodes[0]].replace(contents{})
 	}},
@@ -83,6 +82,7 @@ type injector struct {
 	isBusy       [maxNodes]atomic.Bool // A task is stopping or starting the node.
 	tasks        sync.WaitGroup
 	hasDestroyed bool
+	spareNodes   int
 	isSplitting  atomic.Bool
 }
 
@@ -224,10 +224,18 @@ func (s strike) join() {
 	}
 }
 
-func (s strike) leave() {
-	if len(s.nodes) > 3 {
-		s.callNode(s.nodes[0], (*clusterkit.ClusterKit).Leave)
+// withSpareNode removes a node if three remain. Two would lose their quorum with either's DataDir.
+func (s strike) withSpareNode(remove func()) {
+	if s.spareNodes > 0 {
+		s.spareNodes--
+		remove()
 	}
+}
+
+func (s strike) leave() { s.callNode(s.nodes[0], (*clusterkit.ClusterKit).Leave) }
+
+func (s strike) drain() {
+	s.operate(func(ctx context.Context, a clusterkit.Admin) error { return a.Drain(ctx, nodeID(s.nodes[0]), nil) })
 }
 
 func (s strike) split() {

@@ -77,7 +77,7 @@ func (h *history) play() {
 
 // playRound injects several faults under load, and lets the cluster recover.
 func (h *history) playRound() {
-	in := &injector{world: h.world}
+	in := &injector{world: h.world, spareNodes: h.Len() - 3}
 	for i := range h.databases {
 		in.dumps[i] = h.databases[i].dump()
 	}
