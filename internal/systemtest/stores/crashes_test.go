@@ -56,7 +56,7 @@ func (w *world) route(key string) error {
 }
 
 // awaitRepairs waits under load until the cluster has stayed in sync, and then stops the writers and checks the
-// databases. It returns when the cluster came in sync for good.
+// databases. It returns when the cluster came in sync permanently.
 func (w *world) awaitRepairs(load *writers) time.Time {
 	since, ok := w.awaitCalm(repairDelay+time.Second, 20*time.Minute)
 	if load.stop(); !ok {

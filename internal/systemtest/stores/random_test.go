@@ -114,7 +114,7 @@ func (h *history) latestKeys(count int) (keys []string) {
 	return keys
 }
 
-// request makes one random request, which nobody repeats if it fails.
+// request makes one random request, and does not repeat it if it fails.
 func (h *history) request() {
 	h.requests.Add(1)
 	key := h.latestKeys(activeKeys)[rand.N(activeKeys)]
