@@ -1,7 +1,7 @@
 // Package stores checks package store under overlapping faults, on whole clusters in virtual time. It has only tests.
 //
-// In a history, clients write, delete, create and append, and never repeat a write that has failed. Concurrently, nodes,
-// links and databases fail in an order that a seed determines. These promises must hold:
+// In a history, clients write, delete, create and append, and never repeat a write that has failed. Concurrently,
+// nodes, links and databases fail in an order that a seed determines. These promises must hold:
 //
 //   - No read and no in-sync replica lacks an acknowledged write, or has a refused one.
 //   - After the faults, the cluster recovers without an operator, and no node remains suspended.

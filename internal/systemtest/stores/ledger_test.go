@@ -180,9 +180,10 @@ func (l *ledger) describe(key string) (text string) {
 func TestLedger_RejectsEachKindOfWrongRead(t *testing.T) {
 	t.Parallel()
 	var l ledger
+	results := []error{nil, clusterkit.ErrUnknown, nil, clusterkit.ErrUnavailable, clusterkit.ErrUnknown}
 	for _, key := range []string{"key", "list"} {
 		// The values of "key" are 1, 3, 5, 7 and 9, and those of "list" 11, 13, 15, 17 and 19.
-		for _, result := range []error{nil, clusterkit.ErrUnknown, nil, clusterkit.ErrUnavailable, clusterkit.ErrUnknown} {
+		for _, result := range results {
 			if err := l.finish(l.begin(key, false, "node-0", 0), result); err != nil {
 				t.Fatal(err)
 			}
