@@ -8,6 +8,8 @@ import (
 	"fmt"
 	"maps"
 	"net/http"
+	"os"
+	"regexp"
 	"slices"
 	"strings"
 	"syscall"
@@ -135,6 +137,32 @@ func TestPostgres_ALongKeyFailsOnlyItsOwnWrite(t *testing.T) {
 	}
 	d.settle()
 	d.verify()
+}
+
+func TestPostgres_AddsAColumnOneDatabaseAtATime(t *testing.T) {
+	readme, err := os.ReadFile("README.md")
+	must(t, err)
+	migration := regexp.MustCompile(`psql kv\$i -c "(.*)"`).FindSubmatch(readme)
+	if migration == nil {
+		t.Fatal("the README shows no migration")
+	}
+	d := deploy(t)
+	// First node-2 lacks the column, and copies from node-1. Then it has the column, and copies from node-3.
+	for _, id := range []string{"node-1", "node-2"} {
+		t.Logf("Adding the column on %s, and emptying the database of node-2.", id)
+		d.servers[id].exec("kv", string(migration[1]))
+		_, before := d.transfers("node-2")
+		d.servers["node-2"].exec("kv", "TRUNCATE kv")
+		d.waitCopies("node-2", before+partitions)
+		d.settle()
+	}
+	d.servers["node-3"].exec("kv", string(migration[1]))
+	d.verify()
+	for id, s := range d.servers {
+		if got := s.query("SELECT DISTINCT city FROM kv"); got != "Paris" {
+			t.Errorf("%s has the cities %q, want only Paris", id, got)
+		}
+	}
 }
 
 // deployment is a cluster of this program under load.

@@ -28,4 +28,4 @@ programs=$(find_programs) ||
 if [ "$(id -u)" = 0 ] && ! command -v setpriv >/dev/null; then
 	fail 'PostgreSQL refuses to run as root: run this script as another user, or install setpriv from util-linux'
 fi
-PATH=$programs:$PATH exec go test -tags postgres -count=1 -v -run '^TestPostgres_LosesNoWrite$' "$@"
+PATH=$programs:$PATH:/usr/sbin exec go test -tags postgres -count=1 -v -run '^TestPostgres_LosesNoWrite$' "$@"

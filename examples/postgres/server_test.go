@@ -11,6 +11,7 @@ import (
 	"os/exec"
 	"path/filepath"
 	"slices"
+	"strings"
 	"syscall"
 	"testing"
 	"time"
@@ -95,6 +96,41 @@ func (s *server) start() {
 	}))
 }
 
+// pgBouncerOption is what the README adds to DATABASE_URL behind PgBouncer.
+const pgBouncerOption = "default_query_exec_mode=cache_describe"
+
+// startPgBouncer returns the URL of a pooler in transaction mode, which gives each transaction a fresh session.
+func (s *server) startPgBouncer() string {
+	program, err := exec.LookPath("pgbouncer")
+	if err != nil {
+		s.t.Skip("pgbouncer is not in PATH")
+	}
+	config := filepath.Join(s.dir, "pgbouncer.ini")
+	must(s.t, os.WriteFile(config, fmt.Appendf(nil, `[databases]
+kv = host=%[1]s port=5432 user=postgres
+[pgbouncer]
+unix_socket_dir = %[1]s
+listen_port = 6432
+auth_type = any
+pool_mode = transaction
+server_reset_query_always = 1
+`, s.dir), 0o644)) //#nosec G306 -- PgBouncer may run as another user
+	pooler := &cluster.Process{Args: []string{program, config}, Wrapper: s.Wrapper, Log: s.Log}
+	must(s.t, pooler.Start())
+	s.t.Cleanup(func() { must(s.t, pooler.Kill()) })
+	url := s.url("kv") + " port=6432"
+	ctx, cancel := context.WithTimeout(s.t.Context(), time.Minute)
+	defer cancel()
+	must(s.t, cluster.Poll(ctx, "PgBouncer to start", func() error {
+		conn, err := pgx.Connect(ctx, url)
+		if err != nil {
+			return err
+		}
+		return conn.Close(ctx)
+	}))
+	return url
+}
+
 // stop ends the server without a checkpoint. Unlike Kill, it frees the shared memory.
 func (s *server) stop() { must(s.t, s.Terminate(syscall.SIGQUIT, time.Minute)) }
 
@@ -121,6 +157,12 @@ func (s *server) exec(database string, statements ...string) {
 		must(s.t, err)
 	}
 	must(s.t, conn.Close(s.t.Context()))
+}
+
+// query returns what psql prints for a statement.
+func (s *server) query(statement string) string {
+	s.t.Helper()
+	return strings.TrimSpace(string(s.run(nil, "psql", "--no-psqlrc", "-At", "-c", statement, s.url("kv"))))
 }
 
 func (s *server) dump() []byte { return s.run(nil, "pg_dump", "--clean", s.url("kv")) }

@@ -4,8 +4,8 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"io"
 	"slices"
+	"strings"
 
 	"github.com/jackc/pgx/v5"
 	"github.com/jackc/pgx/v5/pgconn"
@@ -24,6 +24,7 @@ const (
 	bulkConnections = 16      // A node runs up to this many copies concurrently.
 	splitPageKeys   = 1000    // A split holds this many keys in memory.
 	undefinedTable  = "42P01" // This is PostgreSQL's error code for a table that does not exist.
+	violationClass  = "23"    // The error codes of violated constraints begin with this.
 )
 
 // setPrefix starts a change that sets its key to the remaining bytes. An empty change deletes its key.
@@ -48,7 +49,7 @@ func openDatabase(ctx context.Context, url string) (*database, error) {
 	if err != nil {
 		return nil, err
 	}
-	config.AfterConnect = requireDurableCommits
+	config.AfterConnect = requireFsync
 	bulkConfig := config.Copy()
 	bulkConfig.MaxConns = bulkConnections
 	d := &database{}
@@ -60,15 +61,18 @@ func openDatabase(ctx context.Context, url string) (*database, error) {
 		return nil, err
 	}
 	// The server may still run a batch of this node's killed process. The lock waits for it, so it cannot commit later.
-	if _, err := d.pool.Exec(ctx, createTable+"; LOCK kv IN SHARE MODE"); err != nil {
+	if _, err = d.pool.Exec(ctx, createTable+"; LOCK kv IN SHARE MODE"); err == nil {
+		err = d.checkSchema(ctx)
+	}
+	if err != nil {
 		d.close()
 		return nil, err
 	}
 	return d, nil
 }
 
-// requireDurableCommits makes sure that a commit on this connection returns only when it is on disk.
-func requireDurableCommits(ctx context.Context, conn *pgx.Conn) error {
+// requireFsync refuses a server that does not write its commits to disk.
+func requireFsync(ctx context.Context, conn *pgx.Conn) error {
 	var fsync bool
 	if err := conn.QueryRow(ctx, "SELECT current_setting('fsync')::boolean").Scan(&fsync); err != nil {
 		return err
@@ -76,8 +80,22 @@ func requireDurableCommits(ctx context.Context, conn *pgx.Conn) error {
 	if !fsync {
 		return errors.New("the server could lose commits: set fsync = on in postgresql.conf")
 	}
-	_, err := conn.Exec(ctx, "SET synchronous_commit = on")
-	return err
+	return nil
+}
+
+// newDurableBatch returns a batch whose transaction ends only when it is on disk. A setting of the session would not
+// do, because a pooler such as PgBouncer may run each transaction in another session.
+func newDurableBatch() *pgx.Batch {
+	batch := &pgx.Batch{}
+	batch.Queue("SELECT set_config('synchronous_commit', 'on', true)")
+	return batch
+}
+
+// execDurably runs one statement, and returns when its changes are on disk.
+func execDurably(ctx context.Context, pool *pgxpool.Pool, statement string, args ...any) error {
+	batch := newDurableBatch()
+	batch.Queue(statement, args...)
+	return pool.SendBatch(ctx, batch).Close()
 }
 
 func (d *database) close() {
@@ -87,7 +105,7 @@ func (d *database) close() {
 
 // Apply sends all changes in one round trip. PostgreSQL runs such a batch as one transaction.
 func (d *database) Apply(ctx context.Context, changes []store.Change) error {
-	var batch pgx.Batch
+	batch := newDurableBatch()
 	for _, c := range changes {
 		switch {
 		case len(c.Key) > maxKeyBytes:
@@ -95,38 +113,26 @@ func (d *database) Apply(ctx context.Context, changes []store.Change) error {
 		case len(c.Data) == 0:
 			batch.Queue("DELETE FROM kv WHERE partition = $1 AND key = $2", c.Partition, []byte(c.Key))
 		default:
-			batch.Queue("INSERT INTO kv VALUES ($1, $2, $3) ON CONFLICT (partition, key) DO UPDATE SET value = $3",
+			batch.Queue(`INSERT INTO kv (partition, key, value) VALUES ($1, $2, $3)
+				ON CONFLICT (partition, key) DO UPDATE SET value = $3`,
 				c.Partition, []byte(c.Key), c.Data[len(setPrefix):])
 		}
 	}
 	// If it were canceled, pgx would return while the server may still commit.
-	return d.pool.SendBatch(context.WithoutCancel(ctx), &batch).Close()
+	return markRejection(d.pool.SendBatch(context.WithoutCancel(ctx), batch).Close())
 }
 
-// Save writes the rows of a partition in the binary format of COPY.
-func (d *database) Save(ctx context.Context, partition int, to io.Writer) error {
-	return d.bulk.AcquireFunc(ctx, func(conn *pgxpool.Conn) error {
-		statement := fmt.Sprintf("COPY (SELECT * FROM kv WHERE partition = %d) TO STDOUT (FORMAT binary)", partition)
-		_, err := conn.Conn().PgConn().CopyTo(ctx, to, statement)
-		return err
-	})
-}
-
-// Load replaces the rows of a partition with those that Save has written.
-func (d *database) Load(ctx context.Context, partition int, from io.Reader) error {
-	return pgx.BeginFunc(ctx, d.bulk, func(tx pgx.Tx) error {
-		if _, err := tx.Exec(ctx, "DELETE FROM kv WHERE partition = $1", partition); err != nil {
-			return err
-		}
-		_, err := tx.Conn().PgConn().CopyFrom(ctx, from, "COPY kv FROM STDIN (FORMAT binary)")
-		return err
-	})
+// markRejection tells the store that a violated constraint is the fault of the data, and the database is sound.
+func markRejection(err error) error {
+	if serverErr, ok := errors.AsType[*pgconn.PgError](err); ok && strings.HasPrefix(serverErr.Code, violationClass) {
+		return fmt.Errorf("%w: %w", clusterkit.ErrInvalid, err)
+	}
+	return err
 }
 
 // Drop deletes the rows of a partition.
 func (d *database) Drop(ctx context.Context, partition int) error {
-	_, err := d.bulk.Exec(ctx, "DELETE FROM kv WHERE partition = $1", partition)
-	return err
+	return execDurably(ctx, d.bulk, "DELETE FROM kv WHERE partition = $1", partition)
 }
 
 // Split moves rows to the new partition, one page of keys at a time.
@@ -140,7 +146,7 @@ func (d *database) Split(ctx context.Context, s clusterkit.Split) error {
 		}
 		start = append(keys[len(keys)-1], 0) // the smallest key after this page
 		moving := slices.DeleteFunc(keys, func(key []byte) bool { return !s.Moves(string(key)) })
-		_, err = d.bulk.Exec(ctx, "UPDATE kv SET partition = $1 WHERE partition = $2 AND key = ANY($3)",
+		err = execDurably(ctx, d.bulk, "UPDATE kv SET partition = $1 WHERE partition = $2 AND key = ANY($3)",
 			s.Into, s.From, moving)
 		if err != nil {
 			return err
@@ -161,15 +167,14 @@ func (d *database) Bookmark(ctx context.Context) (string, error) {
 // SwapBookmark also creates a missing table, so the node needs no restart after its database was replaced.
 func (d *database) SwapBookmark(ctx context.Context, old, next string) error {
 	if old != "" {
-		_, err := d.pool.Exec(ctx, "UPDATE kv SET value = $1 WHERE partition = -1 AND value = $2",
+		return execDurably(ctx, d.pool, "UPDATE kv SET value = $1 WHERE partition = -1 AND value = $2",
 			[]byte(next), []byte(old))
-		return err
 	}
 	if _, err := d.pool.Exec(ctx, createTable); err != nil {
 		return err
 	}
-	_, err := d.pool.Exec(ctx, "INSERT INTO kv VALUES (-1, '', $1) ON CONFLICT DO NOTHING", []byte(next))
-	return err
+	return execDurably(ctx, d.pool, "INSERT INTO kv (partition, key, value) VALUES (-1, '', $1) ON CONFLICT DO NOTHING",
+		[]byte(next))
 }
 
 // get returns nil for an absent key. The same statement looks for the bookmark, because a table that was emptied a

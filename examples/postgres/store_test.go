@@ -53,6 +53,13 @@ func wantRows(t *testing.T, s *server, want map[int]map[string]string) {
 	}
 }
 
+func wantError(t *testing.T, err error, text string) {
+	t.Helper()
+	if err == nil || !strings.Contains(err.Error(), text) {
+		t.Fatalf("got %v, want an error with %q", err, text)
+	}
+}
+
 func wantBookmark(t *testing.T, db *database, want string) {
 	t.Helper()
 	if got, err := db.Bookmark(t.Context()); got != want || err != nil {
@@ -97,8 +104,9 @@ func TestDatabase_AFailedBatchChangesNothing(t *testing.T) {
 		t.Errorf("got %v for a long key, want ErrInvalid", err)
 	}
 	s.exec("kv", "ALTER TABLE kv ADD CHECK (value <> 'red')")
-	if db.Apply(ctx, []store.Change{set(1, "color", "blue"), set(2, "paint", "red")}) == nil {
-		t.Error("got no error for a row that the server refuses")
+	err = db.Apply(ctx, []store.Change{set(1, "color", "blue"), set(2, "paint", "red")})
+	if !errors.Is(err, clusterkit.ErrInvalid) {
+		t.Errorf("got %v for a row that the server refuses, want ErrInvalid", err)
 	}
 	wantRows(t, s, nil)
 }
@@ -171,18 +179,42 @@ func TestDatabase_WaitsForTheBatchOfAnEarlierProcess(t *testing.T) {
 	}
 }
 
-func TestDatabase_RequiresDurableCommits(t *testing.T) {
-	ctx, s, _ := openTestDatabase(t)
-	s.exec("kv", "ALTER DATABASE kv SET synchronous_commit = off")
-	db, err := openDatabase(ctx, s.url("kv"))
-	must(t, err)
-	defer db.close()
-	var setting string
-	must(t, db.bulk.QueryRow(ctx, "SHOW synchronous_commit").Scan(&setting))
-	if setting != "on" {
-		t.Errorf("synchronous_commit is %s, want on", setting)
-	}
+// refuseUnsafeCommits makes the server fail each commit that would return before it is on disk.
+var refuseUnsafeCommits = []string{
+	"ALTER DATABASE kv SET synchronous_commit = off",
+	`CREATE FUNCTION check_commit() RETURNS trigger LANGUAGE plpgsql AS $$ BEGIN
+		ASSERT current_setting('synchronous_commit') = 'on', 'unsafe commit'; RETURN NULL; END $$`,
+	`CREATE CONSTRAINT TRIGGER check_commit AFTER INSERT OR UPDATE OR DELETE ON kv INITIALLY DEFERRED
+		FOR EACH ROW EXECUTE FUNCTION check_commit()`,
+}
 
+func TestDatabase_CommitsDurably(t *testing.T) {
+	for name, urlOf := range map[string]func(*server) string{
+		"directly":         func(s *server) string { return s.url("kv") },
+		"behind PgBouncer": func(s *server) string { return s.startPgBouncer() + " " + pgBouncerOption },
+	} {
+		t.Run(name, func(t *testing.T) {
+			ctx, s, _ := openTestDatabase(t)
+			s.exec("kv", append([]string{"TRUNCATE kv"}, refuseUnsafeCommits...)...)
+			db, err := openDatabase(ctx, urlOf(s))
+			must(t, err)
+			defer db.close()
+			must(t, db.SwapBookmark(ctx, "", "first"))
+			must(t, db.SwapBookmark(ctx, "first", "second"))
+			must(t, db.Apply(ctx, []store.Change{set(1, "color", "blue"), set(2, "dropped", "soon")}))
+			must(t, copyPartition(ctx, db, db))
+			must(t, db.Split(ctx, clusterkit.Split{From: 1, Into: 3, Locate: func(string) int { return 3 }}))
+			must(t, db.Drop(ctx, 2))
+			wantRows(t, s, map[int]map[string]string{3: {"color": "blue"}})
+			wantBookmark(t, db, "second")
+			_, err = db.pool.Exec(ctx, "DELETE FROM kv")
+			wantError(t, err, "unsafe commit") // This is the control.
+		})
+	}
+}
+
+func TestDatabase_RequiresFsync(t *testing.T) {
+	ctx, s, _ := openTestDatabase(t)
 	s.stop()
 	s.Args = append(s.Args, "-c", "fsync=off")
 	s.start()
