@@ -234,7 +234,9 @@ func (s *Store) applyOrBisect(queued []queuedChange, changes []Change, partition
 		c := &queued[i]
 		switch {
 		case c.write == nil:
-			c.err = err
+			if c.err = err; isRejection {
+				s.calls.noteRejection(c.Partition, err, "key", c.Key)
+			}
 			s.calls.recordFailure(methodApply, c.Partition, err)
 		case isRejection:
 			c.err = outcome.Mark(clusterkit.ErrInvalid, err)

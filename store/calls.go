@@ -3,14 +3,17 @@ package store
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"log/slog"
 	"maps"
 	"slices"
+	"strings"
 	"sync"
 	"sync/atomic"
 	"time"
 
+	"github.com/skshohagmiah/clusterkit"
 	"github.com/skshohagmiah/clusterkit/hooks/failures"
 	"github.com/skshohagmiah/clusterkit/internal/topology"
 	"github.com/skshohagmiah/clusterkit/internal/util/guard"
@@ -50,10 +53,14 @@ type callMonitor struct {
 	running     map[*call]struct{}
 	streaks     map[replicaMethod]*streak
 	lastSuccess time.Time
+	rejecting   map[int]bool // the partitions whose replica has rejected data, and has not been in sync since
 }
 
 func newCallMonitor(logger *slog.Logger) *callMonitor {
-	return &callMonitor{logger: logger, running: make(map[*call]struct{}), streaks: make(map[replicaMethod]*streak)}
+	return &callMonitor{
+		logger: logger, running: make(map[*call]struct{}), streaks: make(map[replicaMethod]*streak),
+		rejecting: make(map[int]bool),
+	}
 }
 
 // call is a running method.
@@ -127,6 +134,35 @@ func (m *callMonitor) recordFailedWrite(partition int, err error) {
 	m.record(replicaMethod{methodApply, partition}, true, err)
 }
 
+// rejectionMeaning precedes the errors of a replica that has rejected data. It leaves room for them in a problem.
+const rejectionMeaning = "this replica rejects what its primary has accepted, " +
+	"so a constraint spans keys or the schemas differ"
+
+// noteRejection checks whether the backend has rejected data of the partition's primary. If so, the next failures of
+// Apply and Load say what that means: a copy usually breaks the same constraint, but its error does not show that.
+//
+// Only the log gets the attributes. A key must stay out of health, which is part of every bug report.
+func (m *callMonitor) noteRejection(partition int, err error, attributes ...any) {
+	if !errors.Is(err, clusterkit.ErrInvalid) {
+		return
+	}
+	m.mu.Lock()
+	isNew := !m.rejecting[partition]
+	m.rejecting[partition] = true
+	m.mu.Unlock()
+	if isNew {
+		m.logger.With(attributes...).Warn("the store has rejected data that its primary has accepted; "+
+			"drop the constraint that spans keys, or make the schemas equal", "partition", partition, "error", err)
+	}
+}
+
+// forgetRejection notes that the replica has caught up, or is gone.
+func (m *callMonitor) forgetRejection(partition int) {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	delete(m.rejecting, partition)
+}
+
 // record extends a streak, and logs when that becomes a problem.
 func (m *callMonitor) record(key replicaMethod, isOfWrite bool, err error) {
 	m.mu.Lock()
@@ -146,7 +182,11 @@ func (m *callMonitor) extendStreakLocked(key replicaMethod, err error) *streak {
 		m.streaks[key] = s
 	}
 	s.count++
-	s.last, s.lastError = now, failures.PrintableError(err.Error())
+	text := err.Error()
+	if m.rejecting[key.partition] && (key.method == methodLoad || errors.Is(err, clusterkit.ErrInvalid)) {
+		text = strings.Replace(text, ": ", ": "+rejectionMeaning+": ", 1) // It follows the method's name.
+	}
+	s.last, s.lastError = now, failures.PrintableError(text)
 	return s
 }
 

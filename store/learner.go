@@ -81,6 +81,7 @@ func (l *learner) run(ctx context.Context) error {
 	if err := l.drainBacklog(ctx, result.From); err != nil {
 		return err
 	}
+	l.calls.forgetRejection(l.transition.Partition)
 	counter.Add(1)
 	return nil
 }
@@ -113,6 +114,7 @@ func (l *learner) load(ctx context.Context, saved io.Reader, result copyResult) 
 			}
 			return n, err
 		}))
+		l.calls.noteRejection(index, err)
 		return errors.Join(err, readErr) // Load may have taken that error for the end of its input.
 	})
 	if err != nil {
@@ -185,6 +187,7 @@ func (l *learner) replay(ctx context.Context, entries *entryReader, limit int, a
 
 	index, began := l.transition.Partition, time.Now()
 	if err := l.callApply(changesOf(batch), []int{index}); err != nil {
+		l.calls.noteRejection(index, err)
 		l.calls.recordFailure(methodApply, index, err)
 		l.setProgress(index, progress{}) // A copy may succeed where a change keeps failing.
 		return 0, err

@@ -181,6 +181,7 @@ func (s *Store) promote(ctx context.Context, t clusterkit.Transition) error {
 func (s *Store) drop(ctx context.Context, index int) error {
 	return s.exclusively(ctx, index, func() error {
 		s.setProgress(index, progress{})
+		s.calls.forgetRejection(index)
 		return s.calls.run(ctx, methodDrop, index, func(*call) error { return s.backend.Drop(ctx, index) })
 	})
 }

@@ -47,6 +47,7 @@ type Backend interface {
 	// After an error, the store tries again with smaller batches, so a change that Apply rejects fails only its own
 	// write. Reject a change with an error that wraps clusterkit.ErrInvalid. Any other error says that the database
 	// may be broken, and may have stored the change. After 2 s of those and no success, the primary role moves.
+	// A follower must accept what its primary has accepted, so no constraint may span keys.
 	Apply(ctx context.Context, changes []Change) error
 	// Save writes the data of a partition, in any format that Load reads. Apply runs concurrently, and the output
 	// may have any of its changes, so a scan in pages is as good as a snapshot. ctx ends when the copy is abandoned.
@@ -54,6 +55,7 @@ type Backend interface {
 	// Load replaces the data of a partition with what Save has written on another node. It is called only when all of
 	// that has arrived, and need not be atomic. With StorageDurable, it returns nil only when the data is on disk.
 	// If the database has a single writer, use many small transactions, so that Apply can run in between.
+	// If the database rejects the data, wrap clusterkit.ErrInvalid, and health explains what that means.
 	Load(ctx context.Context, partition int, from io.Reader) error
 	// Drop deletes the data of a partition. The partition may have none.
 	Drop(ctx context.Context, partition int) error
