@@ -387,3 +387,21 @@ func TestSuspension_OnlyTimeWithEvidenceCounts(t *testing.T) {
 		}
 	}
 }
+
+// The last node to stop has no quorum to record that, so it is still active when the others return.
+func TestSuspension_WaitsUntilASilentNodeRenewsItsLease(t *testing.T) {
+	t.Parallel()
+	sim := newOwnStoreCluster(t, 8, 3)
+	process := sim.topo.Node(nodeID(2)).Process()
+	sim.leases[process] = Lease{Remaining: 2 * time.Second}
+	sim.missWrites(2, nodeID(0), nodeID(1))
+	sim.plan()
+	sim.advance(time.Second)
+	if sim.apply(sim.plan().Commands...); sim.hasSuspension() {
+		t.Fatalf("got %+v for a node that may not be running", sim.topo.Node(nodeID(2)).Suspension)
+	}
+	sim.leases[process] = Lease{Renewing: true}
+	if sim.apply(sim.plan().Commands...); !sim.hasSuspension() {
+		t.Error("a running node has missed writes, and is not suspended")
+	}
+}
