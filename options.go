@@ -142,7 +142,7 @@ type Options struct {
 	MinCopyTime time.Duration
 	// SlowStoreThreshold is how much longer than the others a follower may take in [ClusterKit.Replicate].
 	// A follower that exceeds it, and takes three times as long, is marked out of sync once it has kept
-	// writes waiting for 3 s. The last follower stays, as does the last one outside the primary's zone.
+	// writes waiting for 3 s, or in vain. The last follower stays, as does the last one outside the primary's zone.
 	// Raise it above the round trip to a distant third zone that should keep its copies. Default: 50 ms.
 	SlowStoreThreshold time.Duration
 	// Withdraw is how long GET /ready fails before Stop or Leave shuts the node down. The node keeps

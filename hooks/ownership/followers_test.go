@@ -62,3 +62,26 @@ func TestFollower_SuccessesDoNotHideFailingWrites(t *testing.T) {
 		t.Errorf("got %+v, want a problem that ends %v after the last refusal", f, recoveryTime)
 	}
 }
+
+func TestFollower_AWaitInVainEndsThePatienceUntilItServesWell(t *testing.T) {
+	t.Parallel()
+	start := time.Unix(0, 0)
+	afterFailure := func() *follower {
+		f := new(follower)
+		f.recordVainWait(start, time.Second)
+		return f
+	}
+	if !afterFailure().charge(start.Add(30*time.Second), checkInterval, false) {
+		t.Error("the writes wait again after the next copy")
+	}
+	if afterFailure().charge(start.Add(30*time.Second), checkInterval, true) {
+		t.Error("a single failure has taken away the excuse of a copy")
+	}
+	f := afterFailure()
+	for second := range 15 {
+		f.recordStored(start.Add(time.Duration(second+1)*time.Second), false)
+	}
+	if got := serve(f, start.Add(15*time.Second), 2*time.Second, 15*time.Second, false); got != 0 {
+		t.Errorf("after 15 s of good service, a pause has evicted it after %v", got)
+	}
+}
