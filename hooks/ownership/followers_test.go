@@ -63,7 +63,7 @@ func TestFollower_SuccessesDoNotHideFailingWrites(t *testing.T) {
 	}
 }
 
-func TestFollower_AWaitInVainEndsThePatienceUntilItServesWell(t *testing.T) {
+func TestFollower_AWaitInVainCostsTheWholeAllowance(t *testing.T) {
 	t.Parallel()
 	start := time.Unix(0, 0)
 	afterFailure := func() *follower {
