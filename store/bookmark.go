@@ -284,7 +284,8 @@ func (k *bookmarkKeeper) writeRecord(ctx context.Context, stored bookmark, state
 	if k.path == "" || ctx.Err() != nil { // A node that has stopped waiting no longer has the lock of DataDir.
 		return ctx.Err()
 	}
-	maps.Copy(k.saved, state.Replicas)                                       // After an error, the file may be either record.
+	// After an error, the file may be either record.
+	maps.Copy(k.saved, state.Replicas)
 	content, _ := json.Marshal(record{recordFormat, stored, k.start, state}) // It has only numbers and a string.
 	if err := fsutil.WriteDurably(k.path, content); err != nil {
 		return err

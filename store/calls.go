@@ -202,8 +202,8 @@ func (m *callMonitor) wasActiveSince(since time.Time) bool {
 	return m.lastSuccess.After(since)
 }
 
-// hasFailedSince reports whether Apply in a partition, or SwapBookmark, has failed since a time, without a success after
-// that.
+// hasFailedSince reports whether Apply in a partition, or SwapBookmark, has failed since a time, without a success
+// after that.
 func (m *callMonitor) hasFailedSince(partition int, since time.Time) bool {
 	m.mu.Lock()
 	defer m.mu.Unlock()

@@ -21,7 +21,7 @@ type readChecks struct {
 	requested chan struct{} // wakes checkReads
 
 	mu   sync.Mutex
-	next *readCheck // has not begun; nil if nobody waits
+	next *readCheck // has not begun; nil if no update waits
 }
 
 // readCheck is one read of the bookmark.
@@ -56,7 +56,8 @@ func (s *Store) confirmRead(ctx context.Context) error {
 		err = errDataReplaced
 	}
 	if err != nil {
-		return outcome.Wrap(clusterkit.ErrUnavailable, fmt.Errorf("cannot confirm the update's read: %w; write again", err))
+		err = fmt.Errorf("cannot confirm what the update has read: %w; write again", err)
+		return outcome.Wrap(clusterkit.ErrUnavailable, err)
 	}
 	return nil
 }

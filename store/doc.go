@@ -19,5 +19,5 @@
 // No acknowledged write is lost while one in-sync replica keeps its data. But the package keeps no log, so a
 // write that has failed may be on only some replicas. The primary then lets each follower that differs catch up or
 // copy, as soon as the partition can spare it. If the primary changes before that repair ends, a failed write that
-// somebody has read can vanish. If that is too weak, or a rule spans several keys, use package replica/statemachine.
+// a client has read can vanish. If that is too weak, or a rule spans several keys, use package replica/statemachine.
 package store

@@ -386,8 +386,9 @@ func (l *lab) differs() bool {
 		return l.databases[indexOf(nodeID)].dump().rows[partition]
 	}
 	return slices.ContainsFunc(l.latest().Partitions, func(p *clusterkit.Partition) bool {
-		return slices.ContainsFunc(p.Replicas, func(r topology.Replica) bool {
-			return r.State == clusterkit.ReplicaInSync && !maps.Equal(rowsOf(r.Node, p.Index), rowsOf(p.Primary, p.Index))
+		return p.Primary != "" && slices.ContainsFunc(p.Replicas, func(r topology.Replica) bool {
+			isEqual := maps.Equal(rowsOf(r.Node, p.Index), rowsOf(p.Primary, p.Index))
+			return r.State == clusterkit.ReplicaInSync && !isEqual
 		})
 	})
 }

@@ -21,7 +21,7 @@ func clusterTag(clusterID string) string {
 }
 
 // dropLeftovers cleans up after a node that has lost its DataDir, but not its database. The cluster takes it for a new
-// node, and so never tells it to drop its former partitions. formerCluster is the tag in the bookmark that it has found.
+// node, and so never tells it to drop its former partitions. formerCluster is the tag in its old bookmark.
 //
 // A database of another cluster is left alone, because it may have the only copy of its rows. For the same reason, a
 // partition must have all its replicas elsewhere, and must never have lost writes.

@@ -90,7 +90,7 @@ func (s *Store) inherit(state savedState) {
 	defer s.mu.Unlock()
 	s.forgetLostProgressLocked()
 	s.predecessor = state.Incarnation
-	if state.Generation != s.generation { // Somebody has reported a loss of data since.
+	if state.Generation != s.generation { // The program has reported a loss of data since.
 		return
 	}
 	for index, saved := range state.Replicas {

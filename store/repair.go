@@ -15,9 +15,9 @@ import (
 
 // Repairs
 //
-// Suppose that the databases of both followers fail for a moment, and miss change 6. That write fails, and takes nobody
-// out, because the primary could be the faulty one. The followers have every acknowledged write, so they are in sync.
-// But reads see change 6, and it would vanish in the next failover.
+// Suppose that the databases of both followers fail for a moment, and miss change 6. That write fails, and takes
+// neither out, because the primary could be the faulty one. The followers have every acknowledged write, so they are in
+// sync. But reads see change 6, and it would vanish in the next failover.
 //
 // So after a failed send, and whenever a partition has changed in the topology, the primary compares positions with its
 // followers. It takes out one that differs, without blame, and that replica catches up or copies like any other. The
@@ -267,7 +267,8 @@ func followerToRepair(t *topology.Topology, p *topology.Partition, standings map
 func (s *Store) beginRepair(compared *topology.Partition, standings map[string]standing) bool {
 	t := s.ownership.Topology()
 	p := t.Partitions[compared.Index]
-	if p.Version != compared.Version || !s.isRegisteredIn(t) { // After a loss of data, the followers are the sound ones.
+	hasLostData := !s.isRegisteredIn(t) // The followers are the sound replicas then.
+	if p.Version != compared.Version || hasLostData {
 		return true
 	}
 	r := followerToRepair(t, p, standings)
@@ -280,7 +281,8 @@ func (s *Store) beginRepair(compared *topology.Partition, standings map[string]s
 		Partition: p.Index, Epoch: p.Epoch, Node: r.Node, Session: r.Session, KeepsMinimum: true, Transient: true,
 	})
 	if err == nil {
-		s.logger.Info("replica may differ from the primary, and begins its repair", "partition", p.ID, "replica", r.Node)
+		s.logger.Info("replica may differ from the primary, and begins its repair",
+			"partition", p.ID, "replica", r.Node)
 	}
 	return err == nil
 }

@@ -98,7 +98,7 @@ func TestRepair_BringsAFailedWriteToAllReplicas(t *testing.T) {
 				key := l.failWrite(test.fault, faulty...)
 				l.awaitEquality(repairTime)
 				l.expectNoBlame()
-				l.values[key] = "value" // Somebody may have read it, so it must survive a rollout.
+				l.values[key] = "value" // A client may have read it, so it must survive a rollout.
 				if l.restartInTurn(); l.loads() > 0 {
 					t.Errorf("the nodes have copied %d partitions", l.loads())
 				}
@@ -241,7 +241,7 @@ func TestRepeat_NeverOverwritesALaterWrite(t *testing.T) {
 	}
 }
 
-func TestRepeat_OfAChangeThatAlwaysFailsHarmsNobody(t *testing.T) {
+func TestRepeat_OfAChangeThatAlwaysFailsBlamesNoNode(t *testing.T) {
 	run(t, setup{}, func(t *testing.T, l *lab) {
 		primary, _ := l.roles(0)
 		d := &l.databases[primary]
@@ -433,9 +433,10 @@ func TestUpdate_OfTheManualIsSafeToRepeat(t *testing.T) {
 		key := l.keyIn(0, "account")
 		primary, _ := l.roles(0)
 		d := &l.databases[primary]
-		b := bank{replicated: l.App(primary), read: func(_ context.Context, partition int, key string) (account, error) {
+		read := func(_ context.Context, partition int, key string) (account, error) {
 			return decodeAccount(d.get(partition, key))
-		}}
+		}
+		b := bank{replicated: l.App(primary), read: read}
 		d.loseResponses()
 		if err := b.Deposit(t.Context(), key, "first", 30); !errors.Is(err, clusterkit.ErrUnknown) {
 			t.Fatalf("got %v, want ErrUnknown", err)

@@ -369,7 +369,7 @@ var mutations = []mutation{
 	{
 		defect:    "a failed repeat blames its node",
 		edits:     []edit{{"store/apply.go", "if !c.write.isRepeat {", "if true {"}},
-		storeTest: "TestRepeat_OfAChangeThatAlwaysFailsHarmsNobody",
+		storeTest: "TestRepeat_OfAChangeThatAlwaysFailsBlamesNoNode",
 		symptom:   "(is suspended|has a new primary|have copied)",
 	},
 	{
