@@ -28,8 +28,8 @@ func (r *modelReplica) apply(e entry, hasSucceeded bool) {
 	}
 }
 
-// Replicas lose changes, fail after storing them, crash, and become the primary in any state. Whenever the history allows a
-// catch-up, the result must equal the primary.
+// Replicas lose changes, fail after storing them, crash, and become the primary in any state. Whenever the history
+// allows a catch-up, the result must equal the primary.
 func TestCatchUp_AlwaysEndsEqualToThePrimary(t *testing.T) {
 	t.Parallel()
 	var catchUps, repairs, afterCrashes, copies int

@@ -302,7 +302,9 @@ func TestRepeat_GivesUpForACopy(t *testing.T) {
 func TestCopy_WithAnUnnumberedChangeIsNotTakenForEqual(t *testing.T) {
 	for name, afterStoring := range map[string]func(context.Context) error{
 		"Apply has failed": func(context.Context) error { return errBroken },
-		"Apply still runs": func(ctx context.Context) error { return errors.Join(pause(ctx, 4*time.Second), errBroken) },
+		"Apply still runs": func(ctx context.Context) error {
+			return errors.Join(pause(ctx, 4*time.Second), errBroken)
+		},
 	} {
 		t.Run(name, func(t *testing.T) {
 			run(t, setup{}, func(t *testing.T, l *lab) {

@@ -67,11 +67,15 @@ func TestReturn_CatchesUpOrCopies(t *testing.T) {
 		}},
 		"crash between the bookmark and its record": {comeBack: start, copies: 2, leave: crashWithOlderRecord(1)},
 		"crash, and an older record":                {comeBack: start, copies: 6, leave: crashWithOlderRecord(2)},
-		"crash without a bookmark":                  {setup: setup{onlyFourMethods: true}, leave: crash, comeBack: start, copies: 6},
+		"crash without a bookmark": {
+			setup: setup{onlyFourMethods: true}, leave: crash, comeBack: start, copies: 6,
+		},
 		"crash after a reported loss": {comeBack: start, copies: 6, leave: func(l *lab) {
 			time.Sleep(time.Second)
 			l.Partition(1) // The node does not get to copy, or to save its state.
-			l.databases[1].onMethod("SwapBookmark", func(context.Context, int, []store.Change) error { return errBroken })
+			l.databases[1].onMethod("SwapBookmark", func(context.Context, int, []store.Change) error {
+				return errBroken
+			})
 			defer l.databases[1].repair()
 			ctx, cancel := context.WithTimeout(l.t.Context(), time.Millisecond)
 			defer cancel()
