@@ -12,7 +12,22 @@ import (
 )
 
 // A backup also has the settings, the custom data and the fencing tokens, so a cluster without tables has backups too.
-// This file has that part. Package replica adds the endpoints that carry data.
+// This file has that part. Packages replica and store serve the endpoints that carry data.
+
+// StoreEndpoints serve POST /backup/store/export and POST /backup/store.
+type StoreEndpoints struct{ Export, Restore ServeFunc }
+
+// ServeStore makes the handler serve the backups of package store. It may be called while the handler serves.
+func (h *Handler) ServeStore(endpoints StoreEndpoints) { h.store.Store(&endpoints) }
+
+func (h *Handler) withStore(choose func(*StoreEndpoints) ServeFunc) ServeFunc {
+	return func(w http.ResponseWriter, r *http.Request) error {
+		if endpoints := h.store.Load(); endpoints != nil {
+			return choose(endpoints)(w, r)
+		}
+		return codeNotFound.errorf("node %s has no store: ask a node whose program calls store.New", h.node.ID())
+	}
+}
 
 // BackupHeader is what each chunk of a backup says about its cluster.
 type BackupHeader struct {

@@ -38,6 +38,7 @@ type Handler struct {
 	config   Config
 	node     Node // config.Node
 	routes   atomic.Pointer[routeTable]
+	store    atomic.Pointer[StoreEndpoints] // nil without package store
 	build    buildJSON
 	metrics  *metrics
 	cache    atomic.Pointer[responseCache]

@@ -725,10 +725,42 @@ paths:
         "404": {$ref: "#/components/responses/Error"}
         "501": {$ref: "#/components/responses/Error"}
         "503": {$ref: "#/components/responses/Error"}
+  /backup/store/export:
+    post:
+      security: [{token: []}]
+      summary: Export one partition of package store, for a backup
+      description: Without a source, the response is the source to send for each partition. A node without a store responds with 404.
+      requestBody: {content: {application/json: {schema: {type: object, properties: {source: {type: object}, partition: {type: integer}}}}}}
+      responses:
+        "200":
+          description: The source, or the output of Save in pieces. Only a piece with is_last completes it.
+          content: {application/json: {schema: {type: object}}, application/x-ndjson: {schema: {type: string}}}
+        "400": {$ref: "#/components/responses/Error"}
+        "404": {$ref: "#/components/responses/Error"}
+        "409": {$ref: "#/components/responses/Error"}
+        "429": {$ref: "#/components/responses/Error"}
+        "503": {$ref: "#/components/responses/Error"}
+  /backup/store:
+    post:
+      security: [{token: []}]
+      summary: Perform one step of the restore of package store
+      description: The steps are those of "clusterkit restore", and may change in any release.
+      requestBody: {required: true, content: {application/json: {schema: {type: object}}}}
+      responses:
+        "200":
+          description: The topology version, and the state of the partition
+          content: {application/json: {schema: {type: object, required: [version], properties: {version: {type: integer}, state: {type: string}}}}}
+        "400": {$ref: "#/components/responses/Error"}
+        "404": {$ref: "#/components/responses/Error"}
+        "409": {$ref: "#/components/responses/Error"}
+        "429": {$ref: "#/components/responses/Error"}
+        "503": {$ref: "#/components/responses/Error"}
+        "504": {$ref: "#/components/responses/Error"}
   /backup/discard:
     post:
       security: [{token: []}]
       summary: Drop the hidden tables of the unfinished restore, if there is one
+      description: The restore of a store remains unfinished, because the store may be half loaded.
       responses:
         "200": {$ref: "#/components/responses/Done"}
         "404": {$ref: "#/components/responses/Error"}

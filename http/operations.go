@@ -47,6 +47,8 @@ func (h *Handler) operationRoutes() []Endpoint {
 		Post(streams.Path, PermData, h.serveStreamUpgrade),
 		Post(tunnel.Path, PermData, h.serveForward, "node", "service"),
 		Post("/backup/begin", PermImport, h.beginRestore),
+		Post("/backup/store", PermImport, h.withStore(func(s *StoreEndpoints) ServeFunc { return s.Restore })),
+		Post("/backup/store/export", PermExport, h.withStore(func(s *StoreEndpoints) ServeFunc { return s.Export })),
 		// An unfinished restore is in the topology, so it can outlast the last node with tables.
 		Post("/backup/discard", PermOperate, h.CommandEndpoint(fsm.DiscardRestore{})),
 	}

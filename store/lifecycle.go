@@ -40,6 +40,7 @@ func (s *Store) open(start uint64, isVolatile bool, recordLoss func() error) (er
 		return err
 	}
 	handlers := map[string]streamHandler{changesProtocol: s.receiveChanges, copyProtocol: s.serveCopy}
+	handlers[backupProtocol] = s.servePrimaryCall
 	for protocol, handle := range handlers {
 		listener, err := s.host.ListenStream(protocol) // The node closes it.
 		if err != nil {

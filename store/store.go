@@ -13,6 +13,7 @@ import (
 
 	"github.com/skshohagmiah/clusterkit"
 	"github.com/skshohagmiah/clusterkit/hooks/ownership"
+	ckhttp "github.com/skshohagmiah/clusterkit/http"
 	"github.com/skshohagmiah/clusterkit/internal/outcome"
 	"github.com/skshohagmiah/clusterkit/internal/tablehost"
 	"github.com/skshohagmiah/clusterkit/internal/util/wakeup"
@@ -132,6 +133,8 @@ type Store struct {
 	queue      []queuedChange
 	history    history
 	generation uint64 // the node's store generation, to which the progress of the partitions belongs
+
+	incoming map[int]*incomingPartition // the latest restore of each partition; mu guards it
 }
 
 // New makes a node replicate a backend. Call it before Start, on every node, and close the database only after the
@@ -167,6 +170,8 @@ func New(node *clusterkit.ClusterKit, backend Backend, options Options) (*Store,
 	}
 	s.lifetime, s.endLifetime = context.WithCancel(context.Background())
 	s.applyCtx, s.endApplies = context.WithCancel(context.Background())
+	s.incoming = make(map[int]*incomingPartition)
+	host.API().ServeStore(ckhttp.StoreEndpoints{Export: s.serveExport, Restore: s.serveRestore})
 	host.AddMetrics(s.collectMetrics)
 	node.OnTransition(s.onTransition)
 	if splitter, ok := backend.(Splitter); ok {
@@ -184,7 +189,8 @@ func New(node *clusterkit.ClusterKit, backend Backend, options Options) (*Store,
 //
 // After these errors, nothing was written:
 //   - A *NotPrimaryError if another node is the primary, or if there is none for five seconds.
-//   - ErrUnavailable if the partition lacks Settings.MinInSyncReplicas, or the node is not running.
+//   - ErrUnavailable if the partition lacks Settings.MinInSyncReplicas, a restore is unfinished, or the node is not
+//     running.
 //   - ErrInvalid if the change exceeds [MaxChangeBytes], or if Apply has rejected it with that error.
 //   - ctx.Err() by itself.
 //
@@ -212,6 +218,9 @@ func (s *Store) Update(
 	// ClusterKit.Write takes any error of its function for a partial write, so a refusal goes around it.
 	var refusal error
 	err := s.ownership.Write(ctx, key, func(ctx context.Context, token ownership.Token) (err error) {
+		if refusal = s.checkNotRestoring(); refusal != nil {
+			return nil
+		}
 		if refusal = s.awaitAbandoned(ctx, token.Partition); refusal != nil {
 			return nil
 		}
@@ -237,12 +246,17 @@ func (s *Store) Update(
 
 // Read calls read, which reads the key from the backend, while this node is the key's primary. If Read returns nil,
 // read has seen every write that was acknowledged before. Read may call it more than once, so use the result only
-// afterwards. The errors are that of read, and those of ClusterKit.Read.
+// afterwards. The errors are that of read, those of ClusterKit.Read, and ErrUnavailable during a restore.
 func (s *Store) Read(ctx context.Context, key string, read func(partition int) error) error {
 	if read == nil {
 		return fmt.Errorf("%w: Read needs a function", clusterkit.ErrInvalid)
 	}
-	return s.node.Read(ctx, key, func(p *clusterkit.Partition) error { return read(p.Index) })
+	return s.node.Read(ctx, key, func(p *clusterkit.Partition) error {
+		if err := s.checkNotRestoring(); err != nil {
+			return err
+		}
+		return read(p.Index)
+	})
 }
 
 func checkSize(key string, data []byte) error {

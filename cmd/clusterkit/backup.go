@@ -10,6 +10,7 @@ import (
 	"net/url"
 	"reflect"
 
+	"github.com/skshohagmiah/clusterkit/internal/storebackup"
 	"github.com/skshohagmiah/clusterkit/internal/topology"
 	"github.com/skshohagmiah/clusterkit/replica/tablebackup"
 )
@@ -24,9 +25,12 @@ func (*backupCmd) Help() string {
 		"across all tables, so it holds whole transactions. Different partitions are from different moments. " +
 		"It also has a snapshot of each state machine in each partition, with every command from before the backup. " +
 		"If a machine cannot take one, the backup has everything else, and the command exits with status 3. " +
-		"Data in your own store is not included.\n\n" +
+		"Of a database behind package store, it has what Save writes on each primary, with every write from " +
+		"before the backup. A store that only uses the hooks is not included.\n\n" +
 		"The backup fails without a quorum, while a partition is offline, or if a restore finishes during it. " +
-		"Ask a node that owns partitions. Each node needs room for two copies of one partition's state machine. " +
+		"With a store, it also fails during a restore of that, and if the partitions are split. " +
+		"Ask a node that owns partitions. Each node needs room for two copies of one partition's state machine, " +
+		"and for one partition of the store. " +
 		`See also "clusterkit verify-backup" and "clusterkit restore".`
 }
 
@@ -69,8 +73,17 @@ func (c *backupCmd) Run(e *env) error {
 	if err := c.readMetadata(e.ctx, &header); err != nil {
 		return err
 	}
+	var store *storebackup.Source
+	if first.OmitsOwnStore {
+		if store, err = c.findStore(e.ctx); err != nil {
+			return err
+		}
+	}
+	if store != nil {
+		header.Store, header.OmitsOwnStore = &store.Layout, false
+	}
 	noteOwnStore(e.stderr, header.OmitsOwnStore)
-	return c.printBackup(e, header, first)
+	return c.printBackup(e, header, first, store)
 }
 
 func (c *backupCmd) export(ctx context.Context, cursor string) (page exportPage, err error) {
@@ -117,8 +130,9 @@ func (c *backupCmd) readMetadata(ctx context.Context, header *backupHeader) (err
 	return errors.New("the metadata changed during every attempt to read it: retry when there are fewer writes")
 }
 
-// printBackup prints the backup file: the header, the first page of the export, and all pages that follow it.
-func (c *backupCmd) printBackup(e *env, header backupHeader, page exportPage) error {
+// printBackup prints the backup file: the header, the first page of the export, all pages that follow it, and the
+// store, unless that is nil.
+func (c *backupCmd) printBackup(e *env, header backupHeader, page exportPage, store *storebackup.Source) error {
 	file, err := newBackupWriter(e.stdout, header)
 	if err != nil {
 		return err
@@ -126,21 +140,30 @@ func (c *backupCmd) printBackup(e *env, header backupHeader, page exportPage) er
 	progress := e.startProgress()
 	defer progress.clear()
 	var exported int64
+	add := func(chunk backupChunk) error {
+		exported += int64(len(chunk.Data))
+		progress.update("exported %s", formatBytes(exported))
+		return file.Add(chunk)
+	}
 	for {
 		if len(page.Data) > 0 { // A node without tables returns one empty page.
-			if err := file.Add(page.backupChunk); err != nil {
+			if err := add(page.backupChunk); err != nil {
 				return err
 			}
 		}
 		if page.Next == "" {
-			return cmp.Or(file.Finish(), checkLastChunk(page.backupChunk))
+			break
 		}
-		exported += int64(len(page.Data))
-		progress.update("exported %s", formatBytes(exported))
 		if page, err = c.export(e.ctx, page.Next); err != nil {
 			return err
 		}
 	}
+	if store != nil {
+		if err := c.exportStore(e.ctx, store, add); err != nil {
+			return err
+		}
+	}
+	return cmp.Or(file.Finish(), checkLastChunk(page.backupChunk))
 }
 
 // noteOwnStore tells the operator if a backup omits the program's own store.

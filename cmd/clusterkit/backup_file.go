@@ -20,6 +20,7 @@ import (
 	"time"
 
 	"github.com/skshohagmiah/clusterkit/http/api"
+	"github.com/skshohagmiah/clusterkit/internal/storebackup"
 	"github.com/skshohagmiah/clusterkit/internal/topology"
 	"github.com/skshohagmiah/clusterkit/internal/version"
 )
@@ -45,11 +46,13 @@ type backupHeader struct {
 	Data      map[string][]byte    `json:"data"` // the replicated metadata
 	// Revision bounds the fencing tokens that the cluster had issued when the backup began.
 	Revision uint64 `json:"revision,omitempty"`
-	// OmitsOwnStore reports that the program had a store of its own.
+	// Store is set if the backup has a store of package store.
+	Store *storebackup.Layout `json:"store,omitempty"`
+	// OmitsOwnStore reports that the program had a store of its own that only uses the hooks.
 	OmitsOwnStore bool `json:"omits_own_store,omitempty"`
 }
 
-// backupChunk is one page of the data of the tables and state machines.
+// backupChunk is one page of the data of the tables and state machines, or one piece of the store.
 type backupChunk struct {
 	Store string          `json:"store"`
 	Data  json.RawMessage `json:"data"`

@@ -8,6 +8,7 @@ import (
 	"text/tabwriter"
 	"time"
 
+	"github.com/skshohagmiah/clusterkit/internal/storebackup"
 	"github.com/skshohagmiah/clusterkit/internal/topology"
 	"github.com/skshohagmiah/clusterkit/replica/tablebackup"
 )
@@ -25,12 +26,20 @@ type backupDocument struct {
 	SHA256         string    `json:"sha256"`
 	CustomDataKeys int       `json:"custom_data_keys"`
 	OmitsOwnStore  bool      `json:"omits_own_store,omitempty"`
+	// Store is set if the backup has a store of package store.
+	Store *storeDocument `json:"store,omitempty"`
 	// Tables includes the state machines.
 	Tables []tablebackup.TableSummary `json:"tables"`
 	// Restoring has the tables whose restore was unfinished when the backup ended.
 	Restoring []string `json:"restoring,omitempty"`
 	// Incomplete has the state machines that lack partitions.
 	Incomplete []tablebackup.Gap `json:"incomplete,omitempty"`
+}
+
+type storeDocument struct {
+	storebackup.Layout
+	// Bytes is the size of what Save has written.
+	Bytes int64 `json:"bytes"`
 }
 
 // Run reads the whole file, and prints its description if it is intact.
@@ -56,6 +65,9 @@ func (c *verifyBackupCmd) Run(e *env) error {
 		Restoring:      backup.tables.Restoring,
 		Incomplete:     backup.tables.Gaps,
 	}
+	if layout := backup.header.Store; layout != nil {
+		document.Store = &storeDocument{Layout: *layout, Bytes: backup.store.Bytes()}
+	}
 	if c.wantsJSON() {
 		return printJSON(e.stdout, document)
 	}
@@ -71,6 +83,9 @@ func (d *backupDocument) print(out io.Writer) error {
 		safePrintf(out, "The backup is undamaged, but incomplete: %s.\n", gap.String())
 	}
 	safePrintf(out, "cluster      %s\ncreated      %s\ncustom data  %d keys\n", d.ClusterID, created, d.CustomDataKeys)
+	if d.Store != nil {
+		safePrintf(out, "store        %s, with %s\n", formatBytes(d.Store.Bytes), d.Store.Layout.String())
+	}
 	if len(d.Restoring) > 0 {
 		safePrintf(out, "%s\n", describeRestoring(d.Restoring))
 	}
@@ -122,10 +137,11 @@ type verifiedBackup struct {
 	// bytes is the size of all chunks.
 	bytes  int64
 	tables *tablebackup.Summary
+	store  storebackup.Summary
 }
 
 // verifyBackup reads a whole file. It checks the checksum, decodes every entry of the tables, and checks that the state
-// machines have all their snapshots.
+// machines have all their snapshots, and the store all its partitions.
 func verifyBackup(e *env, file io.Reader) (*verifiedBackup, error) {
 	backup := &verifiedBackup{tables: tablebackup.NewSummary()}
 	progress := e.startProgress()
@@ -136,7 +152,8 @@ func verifyBackup(e *env, file io.Reader) (*verifiedBackup, error) {
 		chunkErr = cmp.Or(chunkErr, backup.add(chunk)) // A wrong checksum would explain that error better.
 		return e.ctx.Err()
 	})
-	if chunkErr = cmp.Or(chunkErr, backup.tables.CheckComplete()); err == nil && chunkErr != nil {
+	chunkErr = cmp.Or(chunkErr, backup.tables.CheckComplete(), backup.store.CheckComplete(backup.header.Store))
+	if err == nil && chunkErr != nil {
 		err = fmt.Errorf("%w: %w", errBackupUnsupported, chunkErr)
 	}
 	return backup, err
@@ -144,6 +161,13 @@ func verifyBackup(e *env, file io.Reader) (*verifiedBackup, error) {
 
 func (b *verifiedBackup) add(chunk backupChunk) error {
 	b.bytes += int64(len(chunk.Data))
+	if chunk.Store == storebackup.Name {
+		piece, err := parsePiece(chunk)
+		if err != nil {
+			return err
+		}
+		return b.store.Add(piece)
+	}
 	if chunk.Store != topology.TableStore {
 		return fmt.Errorf("it has data of the unknown store %q", chunk.Store)
 	}

@@ -85,7 +85,7 @@ type cli struct {
 	} `embed:"" group:"Change settings and placement"`
 
 	Backups struct {
-		Backup       backupCmd       `cmd:"" help:"Write a backup of settings, metadata and tables to standard output."`
+		Backup       backupCmd       `cmd:"" help:"Write a backup of the settings and the data to standard output."`
 		VerifyBackup verifyBackupCmd `cmd:"" help:"Verify and describe a backup file, without a cluster."`
 		Restore      restoreCmd      `cmd:"" help:"Restore a backup into a cluster."`
 	} `embed:"" group:"Back up and restore"`

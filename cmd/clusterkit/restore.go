@@ -14,6 +14,7 @@ import (
 
 	"github.com/skshohagmiah/clusterkit/http/api"
 	"github.com/skshohagmiah/clusterkit/http/httpjson"
+	"github.com/skshohagmiah/clusterkit/internal/storebackup"
 	"github.com/skshohagmiah/clusterkit/internal/topology"
 	"github.com/skshohagmiah/clusterkit/replica/tableapi"
 	"github.com/skshohagmiah/clusterkit/replica/tablebackup"
@@ -28,9 +29,9 @@ type restoreCmd struct {
 	Table     []string `sep:"none" placeholder:"NAME" help:"Restore only this table or state machine, and no settings or other data. May be repeated."`
 	As        string   `placeholder:"NAME" help:"Restore the table of --table under this name."`
 	DryRun    bool     `help:"Make all checks and show what would be restored, but change nothing."`
-	Overwrite bool     `help:"Replace tables that have keys and state machines that have had commands, and overwrite custom data. They lose what is not in the backup."`
+	Overwrite bool     `help:"Replace tables that have keys, state machines that have had commands and a store that has been in use, and overwrite custom data. They lose what is not in the backup."`
 	Partial   bool     `help:"Also restore state machines that are incomplete in the backup. Their missing partitions start empty."`
-	Discard   bool     `help:"Give up an interrupted restore, and free its space. Takes no file."`
+	Discard   bool     `help:"Give up an interrupted restore, and free the space of its tables. A half-loaded store still needs a restore. Takes no file."`
 }
 
 // Help implements kong.HelpProvider.
@@ -42,6 +43,11 @@ func (*restoreCmd) Help() string {
 		"a Prune method. Without --table, " +
 		"it raises all fencing tokens, and skips settings that would weaken the cluster or block its writes. " +
 		"If it is interrupted, run the same command again, or pass --discard.\n\n" +
+		"Without --table, it also replaces every partition of a store, through Load. That needs the backup's number " +
+		"of partitions and its hash. The store refuses all calls until its replicas have the data. After an " +
+		"interruption it does so until this or another backup has been restored, even with --discard. " +
+		"A store needs --overwrite in the cluster that made the backup, and if a running primary has applied a " +
+		"write. The command cannot see other data in it.\n\n" +
 		"A restored key gets the TTL that it had left in the backup, or keeps its deadline with WallClockTTL. " +
 		"With --table, the fencing tokens do not rise above those of another cluster. Exit status 3 means that " +
 		"the command has skipped a state machine that is incomplete in the backup; see --partial."
@@ -83,6 +89,10 @@ func (c *restoreCmd) discard(e *env) error {
 		return err
 	}
 	safePrintf(e.stdout, "Done (topology version %d). The cluster has no hidden tables any more.\n", result.Version)
+	c.minVersion = result.Version
+	if _, err := c.findStore(e.ctx); hasErrorCode(err, "conflict") {
+		return errors.New("the store may be half loaded, so it still refuses all calls: restore this or another backup")
+	}
 	return nil
 }
 
@@ -109,15 +119,19 @@ func (c *restoreCmd) restore(e *env, first io.Reader, file io.ReadSeeker) error 
 	if err != nil {
 		return err
 	}
-	plan, err := backup.tables.Plan(tablebackup.Options{
+	options := tablebackup.Options{
 		BackupID: backup.checksum, BackupTime: backup.header.Created, Overwrite: c.Overwrite, Tables: c.Table, As: c.As,
 		Partial: c.Partial,
-	})
+	}
+	r := restoration{restoreCmd: c, backup: backup, equalKeys: make(map[string]bool)}
+	if r.hasStore() {
+		options.Source = topology.StoreSource(backup.header.Store.Partitions)
+	}
+	plan, err := backup.tables.Plan(options)
 	if err != nil {
 		return err
 	}
-	c.headerTimeout = importTimeout
-	r := restoration{restoreCmd: c, backup: backup, plan: plan, equalKeys: make(map[string]bool)}
+	r.plan, c.headerTimeout = plan, importTimeout
 	if restoring := backup.tables.Restoring; len(restoring) > 0 {
 		r.notes = append(r.notes, describeRestoring(restoring))
 	}
@@ -133,10 +147,8 @@ func (c *restoreCmd) restore(e *env, first io.Reader, file io.ReadSeeker) error 
 			safePrintf(e.stdout, "This replaces the current contents, which lose every write since the backup.\n")
 		}
 	} else {
-		if err := r.write(e, file); hasErrorCode(err, "conflict") {
-			return err // It says what has got in the way. The same command would fail again.
-		} else if err != nil {
-			return fmt.Errorf("%w; the restore is incomplete: run the same command again", err)
+		if err := r.write(e, file); err != nil {
+			return r.explain(err)
 		}
 		safePrintf(e.stdout, "Done (topology version %d). Restored %s.\n", r.result.Version, r.describe())
 	}
@@ -162,6 +174,8 @@ type restoration struct {
 	equalKeys map[string]bool
 	// result is that of the latest write.
 	result operationResult
+	// hasStoppedStore reports whether this run has made the store refuse calls.
+	hasStoppedStore bool
 	// notes tell the operator what the cluster does not take from the backup.
 	notes []string
 }
@@ -169,10 +183,24 @@ type restoration struct {
 // isFull reports whether the restore includes the settings and the custom data.
 func (r *restoration) isFull() bool { return len(r.Table) == 0 }
 
+// explain adds to the error of write what the operator should do next.
+func (r *restoration) explain(err error) error {
+	switch {
+	case !hasErrorCode(err, "conflict"):
+		return fmt.Errorf("%w; the restore is incomplete: run the same command again", err)
+	case r.hasStoppedStore:
+		return fmt.Errorf("%w; the store refuses all calls until this or another backup has been restored", err)
+	}
+	return err // It says what has got in the way. The same command would fail again.
+}
+
 func (r *restoration) describe() string {
 	var items []string
 	if r.isFull() {
 		items = append(items, "the settings", fmt.Sprintf("%d keys of custom data", len(r.metadataKeys)))
+	}
+	if r.hasStore() {
+		items = append(items, "the store")
 	}
 	add := func(count int, noun string) {
 		if count != 1 {
@@ -181,7 +209,7 @@ func (r *restoration) describe() string {
 		items = append(items, fmt.Sprint(count, " ", noun))
 	}
 	tables, machines := separateMachines(r.plan.Tables)
-	if len(tables) > 0 || len(machines) == 0 {
+	if len(tables) > 0 || (len(machines) == 0 && !r.hasStore()) {
 		add(len(tables), "table")
 	}
 	if len(machines) > 0 {
@@ -196,6 +224,11 @@ func (r *restoration) describe() string {
 
 // check asks the cluster whether it can take the backup. It writes nothing.
 func (r *restoration) check(ctx context.Context) error {
+	if r.isFull() {
+		if err := r.checkStore(ctx); err != nil {
+			return err
+		}
+	}
 	if err := r.postTables(ctx, r.plan.Check()); err != nil {
 		return err
 	}
@@ -210,7 +243,7 @@ func (r *restoration) check(ctx context.Context) error {
 
 // noteUnfinished adds a note if the cluster has an unfinished restore. The node has checked that it is the same one.
 func (r *restoration) noteUnfinished(ctx context.Context) error {
-	if len(r.plan.Tables) == 0 {
+	if len(r.plan.Tables) == 0 && !r.hasStore() {
 		return nil
 	}
 	var status httpjson.Status
@@ -286,7 +319,7 @@ func (r *restoration) write(e *env, file io.ReadSeeker) error {
 		}
 	}
 	// From here on, the cluster shows that the restore is unfinished.
-	if err := r.postTables(e.ctx, r.plan.Begin()); err != nil {
+	if err := r.begin(e.ctx); err != nil {
 		return err
 	}
 	for _, key := range r.metadataKeys {
@@ -294,9 +327,33 @@ func (r *restoration) write(e *env, file io.ReadSeeker) error {
 			return fmt.Errorf("key %q: %w", key, err)
 		}
 	}
-	if err := r.writeChunks(e, file); err != nil {
+	if err := r.writeTables(e, file); err != nil {
 		return err
 	}
+	if err := r.writeStore(e, file); err != nil {
+		return err
+	}
+	if err := r.publishTables(e); err != nil {
+		return err
+	}
+	_, err := r.postStore(e.ctx, storebackup.RestoreRequest{Step: storebackup.StepFinish})
+	return err
+}
+
+// begin records the restore in the cluster. One record covers the tables and the store.
+func (r *restoration) begin(ctx context.Context) (err error) {
+	if len(r.plan.Tables) > 0 {
+		err = r.postTables(ctx, r.plan.Begin())
+	} else {
+		_, err = r.postStore(ctx, storebackup.RestoreRequest{Step: storebackup.StepBegin})
+	}
+	if err == nil && r.hasStore() {
+		r.hasStoppedStore, r.minVersion = true, r.result.Version
+	}
+	return err
+}
+
+func (r *restoration) publishTables(e *env) error {
 	for {
 		err := r.postTables(e.ctx, r.plan.Publish())
 		if err == nil || !strings.Contains(err.Error(), tablebackup.StillOpening) {
@@ -306,8 +363,15 @@ func (r *restoration) write(e *env, file io.ReadSeeker) error {
 	}
 }
 
-// writeChunks reads the verified file again, and sends its chunks.
-func (r *restoration) writeChunks(e *env, file io.ReadSeeker) error {
+func (r *restoration) writeTables(e *env, file io.ReadSeeker) error {
+	if len(r.plan.Tables) == 0 {
+		return nil
+	}
+	return r.readChunks(e, file, topology.TableStore, func(c backupChunk) error { return r.writeChunk(e.ctx, c) })
+}
+
+// readChunks reads the verified file again, and calls send for the chunks of one store.
+func (r *restoration) readChunks(e *env, file io.ReadSeeker, store string, send func(backupChunk) error) error {
 	if _, err := file.Seek(0, io.SeekStart); err != nil {
 		return err
 	}
@@ -318,7 +382,10 @@ func (r *restoration) writeChunks(e *env, file io.ReadSeeker) error {
 		total := max(r.backup.bytes, 1)
 		progress.update("restored %s of %s (%d%%)", formatBytes(done), formatBytes(total), 100*done/total)
 		done += int64(len(chunk.Data))
-		return cmp.Or(r.writeChunk(e.ctx, chunk), e.ctx.Err())
+		if chunk.Store != store {
+			return e.ctx.Err()
+		}
+		return cmp.Or(send(chunk), e.ctx.Err())
 	})
 	if err != nil {
 		return err

@@ -35,7 +35,7 @@ var layers = []layer{
 		"cmd/clusterkit  adapters/...",
 		"replica/lock  replica/statemachine",
 		"replica  cache  store  statefulset", // A program with only caches does not link pebble.
-		"internal/pod",
+		"internal/pod  internal/storebackup",
 	}},
 	{name: "node", rows: []string{
 		".",

@@ -1,5 +1,10 @@
 package topology
 
+import (
+	"strconv"
+	"strings"
+)
+
 // Restore is a restore of tables that has begun and is not published yet. A cluster has at most one.
 // Like the rest of a Topology, it must not be modified.
 //
@@ -7,7 +12,7 @@ package topology
 // applications still use the old "users". When all keys have arrived, one commit makes the hidden table the new one.
 // An interruption before that commit leaves the old table as it was.
 type Restore struct {
-	// ID identifies one run of "clusterkit restore".
+	// ID identifies one run of "clusterkit restore". It is empty if the restore of a store was discarded.
 	ID string `json:"id"`
 	// Source identifies the backup and the selection of its tables. Another run with the same Source replaces this one.
 	Source string `json:"source"`
@@ -33,6 +38,18 @@ type HiddenTable struct {
 	Table
 	// Replaces is the Created of the table that had this name when the restore began, or 0 if there was none.
 	Replaces uint64 `json:"replaces,omitempty"`
+}
+
+const storeSourcePrefix = "store/"
+
+// StoreSource returns the Source of every restore that replaces the data of package store, and perhaps tables too.
+// So any backup with that number of partitions can take the place of one that cannot be loaded.
+func StoreSource(partitions int) string { return storeSourcePrefix + strconv.Itoa(partitions) }
+
+// ReplacesStore reports whether r is not nil, and has a [StoreSource]. The store then refuses all calls, because it
+// loads the backup in place; see store/restore.go.
+func (r *Restore) ReplacesStore() bool {
+	return r != nil && strings.HasPrefix(r.Source, storeSourcePrefix)
 }
 
 // TableNames returns the sorted names of the restored tables, or nil if r is nil. The caller owns the result.

@@ -26,6 +26,7 @@ import (
 //   - Only PublishRestore changes the catalog, and it changes all tables or none.
 //   - It succeeds only if the seal under which the node has checked the tables has lasted without a gap.
 //   - It never undoes a change of the catalog. A table keeps its options, and a drop or a creation fails the restore.
+//   - Only PublishRestore ends a restore that replaces a store, and no split happens before.
 
 const (
 	maxRestoreIDBytes = 128
@@ -33,7 +34,8 @@ const (
 	// keys get a revision beyond the ranges of those epochs.
 	epochsPerRestore = 64
 
-	reasonRestoreGone = "the restore was discarded, or another run of it has begun"
+	reasonRestoreGone    = "the restore was discarded, or another run of it has begun"
+	reasonStoreRestoring = "a restore of the store is unfinished: wait for it, or run its command again"
 )
 
 // BeginRestore creates the hidden tables of a restore. It discards an unfinished restore with the same Source, and
@@ -71,7 +73,8 @@ type PublishRestore struct {
 	SealedAt uint64
 }
 
-// DiscardRestore drops the hidden tables of the unfinished restore, if there is one.
+// DiscardRestore drops the hidden tables of the unfinished restore, if there is one. A store may be half loaded, so its
+// restore remains unfinished, but loses its ID: the run cannot continue.
 type DiscardRestore struct {
 	// ID, unless it is empty, limits the command to that restore.
 	ID string `json:",omitempty"`
@@ -82,6 +85,9 @@ type DiscardRestore struct {
 func (c BeginRestore) Check(t *topology.Topology) error {
 	if err := c.validate(t); err != nil {
 		return OutcomeInvalid.Errorf("%w", err)
+	}
+	if t.Restore.ReplacesStore() && t.Restore.Source != c.Source {
+		return OutcomeConflict.Errorf(reasonStoreRestoring)
 	}
 	if t.Restore != nil && t.Restore.Source != c.Source {
 		return OutcomeConflict.Errorf("another restore, of the tables %.300q, is unfinished: "+
@@ -100,6 +106,9 @@ func (c BeginRestore) validate(t *topology.Topology) error {
 	}
 	if max(c.Revision, t.Offsets.Revision) > maxRevisionOffset {
 		return errors.New(reasonRevisionRange)
+	}
+	if (&topology.Restore{Source: c.Source}).ReplacesStore() && c.Source != topology.StoreSource(len(t.Partitions)) {
+		return errors.New("the store of the backup has another number of partitions: restore it into a new cluster")
 	}
 	for i, table := range c.Tables {
 		if err := validateTable(table.Name, table.Options); err != nil {
@@ -192,7 +201,7 @@ func FirstUnusedRevision(t *topology.Topology) (revision, perEpoch uint64) {
 
 // restoreWithID returns a copy of the unfinished restore, or nil unless it has the ID.
 func (d *draft) restoreWithID(id string) *topology.Restore {
-	if d.next.Restore == nil || d.next.Restore.ID != id {
+	if d.next.Restore == nil || d.next.Restore.ID != id || id == "" {
 		return nil
 	}
 	return new(*d.next.Restore)
@@ -291,13 +300,16 @@ func (c PublishRestore) apply(d *draft) Outcome {
 
 func (c DiscardRestore) apply(d *draft) Outcome {
 	restore := d.next.Restore
-	if restore == nil || (c.ID != "" && c.ID != restore.ID) {
+	if restore == nil || restore.ID == "" || (c.ID != "" && c.ID != restore.ID) {
 		return unchanged("no restore is unfinished")
 	}
 	for _, hidden := range restore.Tables {
 		d.recordDrop(topology.DroppedTable{Name: hidden.Storage, Index: d.index})
 	}
 	d.next.Restore = nil
+	if restore.ReplacesStore() {
+		d.next.Restore = &topology.Restore{Source: restore.Source, Losses: restore.Losses}
+	}
 	return changed()
 }
 

@@ -43,6 +43,8 @@ func (c Split) apply(d *draft) Outcome {
 			"copy the data to a new cluster with a larger Config.Buckets", c.Count, d.next.Buckets))
 	case d.next.Splitting != nil:
 		return conflict("the partitions are being split")
+	case d.next.Restore.ReplacesStore():
+		return conflict(reasonStoreRestoring)
 	}
 	for _, n := range d.next.Nodes {
 		if n.State == topology.NodeActive && c.CapableNodes[n.ID] != n.Incarnation {

@@ -24,6 +24,8 @@ type Options struct {
 	As string
 	// Partial includes the state machines that have a Gap. It excludes Overwrite.
 	Partial bool
+	// Source is the Restore.Source of a restore that has more than tables. Default: a hash of the other options.
+	Source string
 }
 
 // Plan produces the requests of one run of a restore: Begin, then Convert for each chunk of the export, and then
@@ -77,6 +79,9 @@ func (s *Summary) Plan(options Options) (*Plan, error) {
 	return p, nil
 }
 
+// ID returns the Restore.ID of the run.
+func (p *Plan) ID() string { return p.id }
+
 // Check returns the request that checks whether the cluster can take the tables.
 func (p *Plan) Check() *Chunk {
 	request := p.Begin()
@@ -90,8 +95,9 @@ func (p *Plan) Begin() *Chunk {
 	return &Chunk{
 		Format: Version, Revision: p.summary.revision, Clock: p.summary.clock,
 		Restore: Restore{
-			Step: StepBegin, ID: p.id, Source: hex.EncodeToString(source[:]), Overwrite: p.options.Overwrite,
-			Tables: p.Tables, Hash: p.summary.hash, RaisesTokens: len(p.options.Tables) == 0,
+			Step: StepBegin, ID: p.id, Source: cmp.Or(p.options.Source, hex.EncodeToString(source[:])),
+			Overwrite: p.options.Overwrite, Tables: p.Tables, Hash: p.summary.hash,
+			RaisesTokens: len(p.options.Tables) == 0,
 		},
 	}
 }

@@ -121,10 +121,10 @@ func (d *diff) compareRestores() {
 		return
 	case d.after.PublishedRestore != d.before.PublishedRestore:
 		d.add(public.EventRestore, "restore "+d.after.PublishedRestore, "was published", "")
-	case old != nil:
+	case old != nil && old.ID != "":
 		d.add(public.EventRestore, "restore "+old.ID, "was discarded", "")
 	}
-	if current != nil {
+	if current != nil && current.ID != "" {
 		d.add(public.EventRestore, "restore "+current.ID, "started", "")
 	}
 }

@@ -243,6 +243,13 @@ func unfinishedRestore(t *topology.Topology) []public.Problem {
 	if t.Restore == nil {
 		return nil
 	}
+	if t.Restore.ReplacesStore() {
+		return []public.Problem{{
+			Kind: public.ProblemUnfinishedRestore, Severity: public.SeverityCritical,
+			Message: "a restore is unfinished, so the store refuses all reads and writes",
+			Advice:  "if it was interrupted, run its command again, or restore another backup",
+		}}
+	}
 	return []public.Problem{{
 		Kind: public.ProblemUnfinishedRestore, Severity: public.SeverityDegraded,
 		Message: fmt.Sprintf("a restore is unfinished, so its tables (%.200s) do not have the keys of the backup yet",

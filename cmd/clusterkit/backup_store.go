@@ -1,0 +1,97 @@
+package main
+
+// This file backs up a store of package store. store/export.go has the side of the nodes.
+
+import (
+	"bytes"
+	"cmp"
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"net/http"
+	"time"
+
+	"github.com/skshohagmiah/clusterkit/internal/storebackup"
+	"github.com/skshohagmiah/clusterkit/internal/util/sanitize"
+)
+
+const storeExportPath = "backup/store/export"
+
+// findStore returns what the backup of a store must agree with, or nil if the node does not use package store.
+func (c *batchClient) findStore(ctx context.Context) (source *storebackup.Source, err error) {
+	if err = c.post(ctx, storeExportPath, storebackup.ExportRequest{}, &source); hasErrorCode(err, "not_found") {
+		return nil, nil
+	}
+	return source, err
+}
+
+// exportStore calls add for each chunk of a store. It starts a partition again if its export fails.
+func (c *batchClient) exportStore(ctx context.Context, source *storebackup.Source, add func(backupChunk) error) error {
+	for partition := range source.Partitions {
+		var addErr error
+		attempt := -1
+		err := c.retry(ctx, func(ctx context.Context) error {
+			attempt++
+			request := storebackup.ExportRequest{Source: source, Partition: partition}
+			return c.exportPartition(ctx, request, func(piece storebackup.Piece) bool {
+				piece.Attempt = attempt
+				data, _ := json.Marshal(piece) // It has only numbers and bytes.
+				addErr = add(backupChunk{Store: storebackup.Name, Data: data})
+				return addErr == nil
+			})
+		})
+		if err = cmp.Or(addErr, err); err != nil {
+			return fmt.Errorf("back up partition-%d of the store: %w", partition, err)
+		}
+	}
+	return nil
+}
+
+// exportPartition yields the pieces of one call of Save, until the last one or until yield returns false.
+func (a apiClient) exportPartition(
+	ctx context.Context, request storebackup.ExportRequest, yield func(storebackup.Piece) bool,
+) error {
+	ctx, cancel := context.WithCancelCause(ctx)
+	defer cancel(nil)
+	body, _ := json.Marshal(request) // It has only numbers and strings.
+	resp, err := a.send(ctx, http.MethodPost, a.Addr.base.JoinPath(storeExportPath), bytes.NewReader(body),
+		http.Header{"Content-Type": {"application/json"}})
+	if err != nil {
+		return err
+	}
+	defer func() { _ = resp.Body.Close() }()
+	lines := json.NewDecoder(idleReader{from: resp.Body, onIdle: func() { cancel(errStreamIdle) }})
+	for {
+		var line storebackup.ExportLine
+		if err := lines.Decode(&line); err != nil {
+			return fmt.Errorf("the export has ended early: %w", cmp.Or(context.Cause(ctx), err))
+		}
+		if line.Error != "" {
+			return errors.New(sanitize.Text(line.Error))
+		}
+		if !yield(line.Piece) || line.IsLast {
+			return nil
+		}
+	}
+}
+
+// idleReader calls onIdle when one read takes streamIdleTimeout.
+type idleReader struct {
+	from   io.Reader
+	onIdle func()
+}
+
+func (r idleReader) Read(b []byte) (int, error) {
+	defer time.AfterFunc(streamIdleTimeout, r.onIdle).Stop()
+	return r.from.Read(b)
+}
+
+// parsePiece decodes a chunk of the store.
+func parsePiece(chunk backupChunk) (piece storebackup.Piece, err error) {
+	if err := json.Unmarshal(chunk.Data, &piece); err != nil {
+		return piece, fmt.Errorf("a piece of its store is unreadable: %w", err)
+	}
+	return piece, nil
+}
