@@ -112,7 +112,8 @@ func TestBackup_StartsAPartitionAgainThatWasPartlyWritten(t *testing.T) {
 			}
 			return file.Write(b)
 		})
-		mustSucceed(t, (&backupCmd{s.client()}).Run(&env{ctx: t.Context(), stdout: out, stderr: io.Discard, now: time.Now}))
+		command := backupCmd{s.client()}
+		mustSucceed(t, command.Run(&env{ctx: t.Context(), stdout: out, stderr: io.Discard, now: time.Now}))
 		if count := strings.Count(file.String(), `"partition":0,"bytes"`); count != 1 ||
 			!strings.Contains(file.String(), `"attempt":`) {
 			t.Fatal("the backup was not interrupted within the partition")
@@ -143,7 +144,8 @@ func TestVerifyBackup_ChecksThePartitionsOfAStore(t *testing.T) {
 		"one more":    {[]storebackup.Piece{again, {Partition: 2, IsLast: true}}, "its header does not name"},
 	} {
 		var file strings.Builder
-		w, err := newBackupWriter(&file, backupHeader{ClusterID: "c", Store: &storebackup.Layout{Partitions: 2, Hash: "md5"}})
+		layout := &storebackup.Layout{Partitions: 2, Hash: "md5"}
+		w, err := newBackupWriter(&file, backupHeader{ClusterID: "c", Store: layout})
 		mustSucceed(t, err)
 		for _, piece := range append(test.pieces, storebackup.Piece{IsLast: true}) {
 			data, err := json.Marshal(piece)

@@ -95,7 +95,7 @@ func TestRestore_MakesEveryFollowerCopyAndSuspendsNone(t *testing.T) {
 	}
 }
 
-// duringLoad starts a restore, and returns when a node is in the middle of the first or second Load of partition-1.
+// duringLoad starts a restore, and returns when a node is in the middle of a Load of partition-1.
 func duringLoad(s *shop, file string, isPrimary bool) (node int, wait, interrupt func() error) {
 	primary := s.primaryOf(1)
 	held, _ := s.holdOnce(func(node int, method string, partition int) bool {
@@ -156,6 +156,35 @@ func TestRestore_LoadsAPartitionAgainAfterAFailover(t *testing.T) {
 				s.wantRows(rows)
 				s.Restart(primary)
 				s.WaitHealthy()
+				s.wantRows(rows)
+			})
+		})
+	}
+}
+
+// The follower stops while the partition refuses writes, so the cluster would readmit it without a copy.
+func TestRestore_WaitsForAFollowerThatTheMinimumNeeds(t *testing.T) {
+	t.Parallel()
+	for _, absence := range []time.Duration{time.Second, blockedTimeout + time.Minute} {
+		t.Run(absence.String(), func(t *testing.T) {
+			inParallelBubble(t, func(t *testing.T) {
+				file, rows := backupOfNewShop(t, false)
+				s := newShop(t, shopConfig{nodes: 3, minInSync: 3})
+				s.fill("newer-", 20, 0)
+				held, release := s.holdOnce(func(_ int, method string, _ int) bool { return method == "Load" })
+				wait, _ := s.startRestore(file)
+				follower := (<-held + 1) % 3
+				s.entry.Store(int32((follower + 1) % 3))
+				mustSucceed(t, s.Stop(follower))
+				release()
+				time.Sleep(absence)
+				s.Restart(follower)
+				if err := wait(); absence < blockedTimeout {
+					mustSucceed(t, err)
+				} else {
+					wantContains(t, "restore", fmt.Sprint(err), "too few replicas of partition-0")
+					s.mustRestore(file, restoreCmd{})
+				}
 				s.wantRows(rows)
 			})
 		})

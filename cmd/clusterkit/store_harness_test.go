@@ -169,10 +169,11 @@ func newShop(t *testing.T, config shopConfig) *shop {
 		}
 		return app
 	}, func(_ int, o *clusterkit.Options) {
-		o.Config.PartitionCount, o.Hash = cmp.Or(config.partitions, 4), config.hash
+		o.Config.PartitionCount, o.Config.Hash = cmp.Or(config.partitions, 4), config.hash
 	})
 	if config.minInSync > 0 {
-		mustSucceed(t, s.Node(0).Admin().Configure(t.Context(), clusterkit.Settings{MinInSyncReplicas: config.minInSync}))
+		settings := clusterkit.Settings{MinInSyncReplicas: config.minInSync}
+		mustSucceed(t, s.Node(0).Admin().Configure(t.Context(), settings))
 	}
 	return s
 }
@@ -209,7 +210,7 @@ func (s *shop) client() batchClient {
 
 func execute(ctx context.Context, command runnable, stdin string) (output string, err error) {
 	var out strings.Builder
-	err = command.Run(&env{ctx: ctx, stdin: strings.NewReader(stdin), stdout: &out, stderr: &out, now: time.Now})
+	err = command.Run(&env{ctx: ctx, stdin: strings.NewReader(stdin), stdout: &out, stderr: io.Discard, now: time.Now})
 	return out.String(), err
 }
 
@@ -354,7 +355,7 @@ func (s *shop) slowLoads(d time.Duration) {
 		if method == "Load" {
 			wakeup.Sleep(ctx, d)
 		}
-		if health := s.Node(node).Health(); health.Has(topology.ProblemNodeSuspended) {
+		if health := s.Node(node).Health(); health.Has(topology.ProblemSuspended) {
 			s.t.Errorf("a node is suspended: %+v", health)
 		}
 		return ctx.Err()

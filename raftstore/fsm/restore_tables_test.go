@@ -146,3 +146,31 @@ func wasDropped(t *topology.Topology, table string) bool {
 		return dropped.Name == table && dropped.Successor == ""
 	})
 }
+
+func TestRestore_OfAStoreEndsOnlyWhenItIsPublished(t *testing.T) {
+	t.Parallel()
+	c := newCatalogCluster(t)
+	c.want(OutcomeChanged, c.start("a"))
+	begin := func(id string, partitions int) BeginRestore {
+		command := beginRestore(id, "cbor")
+		command.Source = topology.StoreSource(partitions)
+		return command
+	}
+	count := len(c.topo.Partitions)
+	c.want(OutcomeInvalid, begin("first", 2*count))
+	c.want(OutcomeChanged, begin("first", count))
+	publish := c.seal("first")
+	c.want(OutcomeChanged, DiscardRestore{ID: "first"})
+	c.want(OutcomeUnchanged, DiscardRestore{})
+	for _, command := range []Command{publish, SealRestore{Node: "a"}, beginRestore("only tables", "cbor")} {
+		c.want(OutcomeConflict, command)
+	}
+	if restore := c.topo.Restore; !restore.ReplacesStore() || len(restore.Tables) > 0 {
+		t.Fatalf("the discard has left %+v, want a restore of the store without tables", restore)
+	}
+	c.want(OutcomeChanged, begin("second", count))
+	c.want(OutcomeChanged, c.seal("second"))
+	if c.topo.Restore != nil {
+		t.Errorf("the publication has left %+v", c.topo.Restore)
+	}
+}
