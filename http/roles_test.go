@@ -44,7 +44,7 @@ func TestRoles_DataCredentialsCannotOperate(t *testing.T) {
 	_, posts := listEndpoints(h)
 	for _, credential := range [][]string{{"Authorization", "Bearer writer"}, {"Test-Certificate", "writer"}} {
 		for _, path := range posts {
-			if path == "/streams" || path == "/forward" {
+			if path == "/streams" || path == "/forward" || path == "/backup/store/export" { // These carry data.
 				continue
 			}
 			wantError(t, path, post(h, path, `{}`, credential...), http.StatusForbidden, codeDenied)

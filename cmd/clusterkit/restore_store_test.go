@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/skshohagmiah/clusterkit"
+	"github.com/skshohagmiah/clusterkit/topology"
 )
 
 // backupOfNewShop returns the backup of a single node, and its rows.
@@ -307,7 +308,11 @@ func TestRestore_OfAnotherBackupIsTheOnlyWayOutOfAFailedLoad(t *testing.T) {
 		})
 		_, err := s.restore(t.Context(), file, restoreCmd{Overwrite: true})
 		wantContains(t, "restore", fmt.Sprint(err), "cannot load partition-1", "no such column", "refuses all calls")
-		s.halfway.Store(nil)
+		s.slowLoads(0)
+		time.Sleep(20 * time.Second)
+		if health := s.Node(0).Health(); health.Has(topology.ProblemSuspended) {
+			t.Errorf("the backup is at fault, but a node is suspended: %+v", health)
+		}
 
 		_, err = execute(t.Context(), &restoreCmd{batchClient: s.client(), Discard: true}, "")
 		wantContains(t, "discard", fmt.Sprint(err), "still refuses all calls")
