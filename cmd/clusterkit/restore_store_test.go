@@ -33,7 +33,7 @@ func TestRestore_BringsAStoreIntoAnyNumberOfNodes(t *testing.T) {
 		file := old.mustBackup()
 		description, err := execute(t.Context(), &verifyBackupCmd{File: "-"}, file)
 		mustSucceed(t, err)
-		wantContains(t, "verify-backup", description, "intact", "with 16 partitions and the hash xxhash64")
+		wantContains(t, "verify-backup", description, "intact", "with the partition count 16 and the hash xxhash64")
 
 		for key := range rows {
 			mustSucceed(t, old.write(key, ""))
@@ -242,7 +242,7 @@ func TestRestore_RefusesAStoreBeforeItChangesAnything(t *testing.T) {
 		degraded := newShop(t, shopConfig{nodes: 3, minInSync: 3})
 		mustSucceed(t, degraded.Stop(2))
 		for s, want := range map[*shop]string{
-			newShop(t, shopConfig{nodes: 1, partitions: 8}):    "this cluster has 8 partitions",
+			newShop(t, shopConfig{nodes: 1, partitions: 8}):    "this cluster has the partition count 8",
 			newShop(t, shopConfig{nodes: 1, hash: "fnv1a"}):    "and the hash fnv1a",
 			newShop(t, shopConfig{nodes: 1, lacksStore: true}): "node-0 has no store",
 			used:     "--overwrite",

@@ -19,9 +19,9 @@ type Layout struct {
 	Hash       string `json:"hash"`
 }
 
-// String returns a text such as "16 partitions and the hash xxhash".
+// String returns a text such as "the partition count 16 and the hash xxhash64".
 func (l Layout) String() string {
-	return fmt.Sprintf("%d partitions and the hash %.130s", l.Partitions, l.Hash)
+	return fmt.Sprintf("the partition count %d and the hash %.130s", l.Partitions, l.Hash)
 }
 
 // Source is what must not change during a backup.
