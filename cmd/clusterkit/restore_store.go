@@ -104,7 +104,7 @@ func (r *restoration) awaitCopies(e *env, states []storebackup.State) (missing i
 	for partition := range states {
 		state, lastUnblocked := &states[partition], time.Now()
 		for *state == storebackup.StateCopying || *state == storebackup.StateBlocked {
-			progress.update("the followers of partition-%d copy it, of %d partitions", partition, len(states))
+			progress.update("the followers have copied %d of %d partitions", partition, len(states))
 			if *state, err = r.awaitState(e.ctx, partition, *state); err != nil {
 				return 0, err
 			}

@@ -4,12 +4,14 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"math/rand/v2"
 	"strings"
 	"sync"
 	"testing"
 	"time"
 
 	"github.com/skshohagmiah/clusterkit"
+	"github.com/skshohagmiah/clusterkit/internal/util/wakeup"
 	"github.com/skshohagmiah/clusterkit/topology"
 )
 
@@ -163,6 +165,63 @@ func TestRestore_LoadsAPartitionAgainAfterAFailover(t *testing.T) {
 	}
 }
 
+func TestRestore_OvertakesACopyOfTheHalfLoadedPartition(t *testing.T) {
+	inParallelBubble(t, func(t *testing.T) {
+		file, rows := backupOfNewShop(t, false)
+		s := newShop(t, shopConfig{nodes: 3})
+		held, release := s.holdOnce(func(_ int, method string, _ int) bool { return method == "Load" })
+		wait, _ := s.startRestore(file)
+		primary := <-held
+		s.entry.Store(int32(primary))
+		s.Restart((primary + 1) % 3)
+		time.Sleep(10 * time.Second) // The follower has the output of Save by then.
+		release()
+		mustSucceed(t, wait())
+		s.WaitHealthy()
+		s.wantRows(rows)
+	})
+}
+
+func TestRestore_EndsRightAfterRandomFaults(t *testing.T) {
+	inParallelBubble(t, func(t *testing.T) {
+		seed := rand.Uint64()
+		random := rand.New(rand.NewPCG(seed, 0))
+		config := shopConfig{nodes: 3 + random.IntN(3), minInSync: random.IntN(4), hasTable: random.IntN(3) == 0}
+		t.Logf("seed %d, %+v", seed, config)
+		file, rows := backupOfNewShop(t, config.hasTable)
+		s := newShop(t, config)
+		s.fill("newer-", 20, 0)
+		s.intercept(func(ctx context.Context, _ int, _ string, _ int) error {
+			wakeup.Sleep(ctx, 300*time.Millisecond)
+			return ctx.Err()
+		})
+		wait, _ := s.startRestore(file)
+		for range 3 {
+			time.Sleep(time.Duration(random.IntN(2000)) * time.Millisecond)
+			switch victim := random.IntN(config.nodes); random.IntN(4) {
+			case 0:
+				s.Restart(s.Running()...)
+			case 1:
+				s.Partition(victim)
+				time.Sleep(5 * time.Second)
+				s.Heal()
+			case 2:
+				_ = s.Stop(victim) // The cluster may not be able to spare it.
+				s.Restart(victim)
+			default:
+				s.Restart(victim)
+			}
+		}
+		if err := wait(); err != nil {
+			t.Logf("the first run has failed: %v", err)
+			s.mustRestore(file, restoreCmd{Overwrite: true})
+		}
+		s.wantRows(rows)
+		s.WaitHealthy()
+		s.wantRows(rows)
+	})
+}
+
 // The follower stops while the partition refuses writes, so the cluster would readmit it without a copy.
 func TestRestore_WaitsForAFollowerThatTheMinimumNeeds(t *testing.T) {
 	t.Parallel()
@@ -198,27 +257,36 @@ func TestRestore_EndsTheCallsThatBeganBeforeIt(t *testing.T) {
 		s := newShop(t, shopConfig{nodes: 1})
 		replicated := s.App(0).store
 		began, loading, restored := make(chan struct{}), make(chan struct{}), make(chan struct{})
-		var calls sync.WaitGroup
-		calls.Go(func() {
-			err := replicated.Update(t.Context(), "row-0", func(context.Context, int) ([]byte, error) {
-				began <- struct{}{}
-				<-restored
-				return []byte("computed from the old data"), nil
-			})
-			if err == nil {
-				t.Error("the update has succeeded")
-			}
-		})
-		<-began
 		readErr := make(chan error, 1)
-		calls.Go(func() {
-			readErr <- replicated.Read(t.Context(), "row-1", func(int) error {
-				began <- struct{}{}
-				<-loading
-				return nil
+		var calls sync.WaitGroup
+		beginCalls := sync.OnceFunc(func() {
+			calls.Go(func() {
+				err := replicated.Update(t.Context(), "row-0", func(context.Context, int) ([]byte, error) {
+					began <- struct{}{}
+					<-restored
+					return []byte("computed from the old data"), nil
+				})
+				if err == nil {
+					t.Error("the update has succeeded")
+				}
 			})
+			calls.Go(func() {
+				readErr <- replicated.Read(t.Context(), "row-1", func(int) error {
+					began <- struct{}{}
+					<-loading
+					return nil
+				})
+			})
+			<-began
+			<-began
 		})
-		<-began
+		// The command raises the fencing tokens first, which would end the calls by itself.
+		epoch := s.topology().Partitions[0].Epoch
+		s.beforeRequest = func() {
+			if s.topology().Partitions[0].Epoch != epoch {
+				beginCalls()
+			}
+		}
 		held, release := s.holdOnce(func(_ int, method string, _ int) bool { return method == "Load" })
 		wait, _ := s.startRestore(file)
 		<-held

@@ -141,6 +141,8 @@ type shop struct {
 	databases [5]shopDatabase
 	halfway   atomic.Pointer[halfway]
 	entry     atomic.Int32
+	// beforeRequest, unless it is nil, runs before each request of a command.
+	beforeRequest func()
 }
 
 func inParallelBubble(t *testing.T, test func(t *testing.T)) {
@@ -202,6 +204,9 @@ func (s *shop) holdOnce(matches func(node int, method string, partition int) boo
 
 func (s *shop) client() batchClient {
 	client := apiClient{dial: func(ctx context.Context, _, _ string) (net.Conn, error) {
+		if s.beforeRequest != nil {
+			s.beforeRequest()
+		}
 		return s.Dial(ctx, fmt.Sprintf("10.0.0.%d:8080", s.entry.Load()+1))
 	}}
 	mustSucceed(s.t, client.Addr.UnmarshalText([]byte("localhost:8080")))
