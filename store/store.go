@@ -53,8 +53,9 @@ type Backend interface {
 	// Save writes the data of a partition, in any format that Load reads. Apply runs concurrently, and the output
 	// may have any of its changes, so a scan in pages is as good as a snapshot. ctx ends when the copy is abandoned.
 	Save(ctx context.Context, partition int, to io.Writer) error
-	// Load replaces the data of a partition with what Save has written on another node. It is called only when all of
-	// that has arrived, and need not be atomic. With StorageDurable, it returns nil only when the data is on disk.
+	// Load replaces the data of a partition with what Save has written on another node, or for a backup. It is called
+	// only when all of that has arrived, and need not be atomic. With StorageDurable, it returns nil only when the data
+	// is on disk.
 	// If the database has a single writer, use many small transactions, so that Apply can run in between.
 	Load(ctx context.Context, partition int, from io.Reader) error
 	// Drop deletes the data of a partition. The partition may have none.

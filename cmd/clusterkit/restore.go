@@ -90,7 +90,11 @@ func (c *restoreCmd) discard(e *env) error {
 	}
 	safePrintf(e.stdout, "Done (topology version %d). The cluster has no hidden tables any more.\n", result.Version)
 	c.minVersion = result.Version
-	if _, err := c.findStore(e.ctx); hasErrorCode(err, "conflict") {
+	var status httpjson.Status
+	if err := c.get(e.ctx, "status", nil, &status); err != nil {
+		return err
+	}
+	if status.Has(public.ProblemUnfinishedRestore) {
 		return errors.New("the store may be half loaded, so it still refuses all calls: restore this or another backup")
 	}
 	return nil
