@@ -81,6 +81,7 @@ func (l *learner) run(ctx context.Context) error {
 	if err := l.drainBacklog(ctx, result.From); err != nil {
 		return err
 	}
+	l.calls.forgetRejection(l.transition.Partition)
 	counter.Add(1)
 	return nil
 }
@@ -107,6 +108,7 @@ func (l *learner) catchUp(ctx context.Context, missed io.Reader, result copyResu
 func (l *learner) load(ctx context.Context, saved io.Reader, result copyResult) error {
 	index := l.transition.Partition
 	if err := l.loadPartition(ctx, index, saved); err != nil {
+		l.calls.noteRejection(index, err)
 		return err
 	}
 	p := l.lockPartition(index)
@@ -178,6 +180,7 @@ func (l *learner) replay(ctx context.Context, entries *entryReader, limit int, a
 
 	index, began := l.transition.Partition, time.Now()
 	if err := l.callApply(changesOf(batch), []int{index}); err != nil {
+		l.calls.noteRejection(index, err)
 		l.calls.recordFailure(methodApply, index, err)
 		l.setProgress(index, progress{}) // A copy may succeed where a change keeps failing.
 		return 0, err

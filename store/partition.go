@@ -203,6 +203,7 @@ func (s *Store) dropPartition(ctx context.Context, index int) error {
 	if err := s.eraseProgress(ctx, index); err != nil {
 		return err
 	}
+	s.calls.forgetRejection(index)
 	return s.calls.run(ctx, methodDrop, index, func(*call) error { return s.backend.Drop(ctx, index) })
 }
 
