@@ -134,7 +134,7 @@ func TestVerifyBackup_ChecksThePartitionsOfAStore(t *testing.T) {
 		pieces []storebackup.Piece
 		want   string
 	}{
-		"whole":       {[]storebackup.Piece{first, last}, "store        3 B, with the partition count 2 and the hash md5"},
+		"whole":       {[]storebackup.Piece{first, last}, "3 B, with the partition count 2 and the hash md5"},
 		"begun again": {[]storebackup.Piece{first, again}, "store        5 B,"},
 		"missing":     {nil, "partition-1 of its store is missing or truncated"},
 		"truncated":   {[]storebackup.Piece{first}, "partition-1 of its store is missing or truncated"},

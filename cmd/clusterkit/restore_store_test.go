@@ -111,7 +111,7 @@ func duringLoad(s *shop, file string, isPrimary bool) (node int, wait, interrupt
 func TestRestore_ServesNothingAfterACrashUntilItIsRepeated(t *testing.T) {
 	t.Parallel()
 	for _, isPrimary := range []bool{true, false} {
-		for _, crash := range []string{"one node", "one node for ever", "all nodes"} {
+		for _, crash := range []string{"one node", "one node forever", "all nodes"} {
 			t.Run(fmt.Sprintf("%s, primary loads: %t", crash, isPrimary), func(t *testing.T) {
 				inParallelBubble(t, func(t *testing.T) {
 					file, rows := backupOfNewShop(t, false)
@@ -124,7 +124,7 @@ func TestRestore_ServesNothingAfterACrashUntilItIsRepeated(t *testing.T) {
 					switch crash {
 					case "one node":
 						s.Restart(loading)
-					case "one node for ever":
+					case "one node forever":
 						s.Kill(loading)
 					default:
 						s.Restart(0, 1, 2)
