@@ -44,6 +44,7 @@ func (s *Store) open(start uint64, isVolatile bool, recordLoss func() error) (er
 		changesProtocol: s.receiveChanges,
 		copyProtocol:    s.serveCopy,
 		compareProtocol: s.serveComparison,
+		backupProtocol:  s.servePrimaryCall,
 	}
 	for protocol, handle := range handlers {
 		listener, err := s.host.ListenStream(protocol) // The node closes it.

@@ -13,6 +13,7 @@ import (
 
 	"github.com/skshohagmiah/clusterkit"
 	"github.com/skshohagmiah/clusterkit/hooks/ownership"
+	ckhttp "github.com/skshohagmiah/clusterkit/http"
 	"github.com/skshohagmiah/clusterkit/internal/outcome"
 	"github.com/skshohagmiah/clusterkit/internal/tablehost"
 	"github.com/skshohagmiah/clusterkit/internal/util/wakeup"
@@ -53,8 +54,9 @@ type Backend interface {
 	// Save writes the data of a partition, in any format that Load reads. Apply runs concurrently, and the output
 	// may have any of its changes, so a scan in pages is as good as a snapshot. ctx ends when the copy is abandoned.
 	Save(ctx context.Context, partition int, to io.Writer) error
-	// Load replaces the data of a partition with what Save has written on another node. It is called only when all of
-	// that has arrived, and need not be atomic. With StorageDurable, it returns nil only when the data is on disk.
+	// Load replaces the data of a partition with what Save has written on another node, or for a backup. It is called
+	// only when all of that has arrived, and need not be atomic. With StorageDurable, it returns nil only when the data
+	// is on disk.
 	// If the database has a single writer, use many small transactions, so that Apply can run in between.
 	// If the database rejects the data, wrap clusterkit.ErrInvalid, and health explains what that means.
 	Load(ctx context.Context, partition int, from io.Reader) error
@@ -142,6 +144,8 @@ type Store struct {
 	generation uint64 // the node's store generation, to which the progress of the partitions belongs
 	// failedBytes is the memory of the failed changes of all partitions.
 	failedBytes int
+
+	incoming map[int]*incomingPartition // the latest restore of each partition; mu guards it
 }
 
 // New makes a node replicate a backend. Call it before Start, on every node, and close the database only after the
@@ -179,6 +183,8 @@ func New(node *clusterkit.ClusterKit, backend Backend, options Options) (*Store,
 	}
 	s.lifetime, s.endLifetime = context.WithCancel(context.Background())
 	s.applyCtx, s.endApplies = context.WithCancel(context.Background())
+	s.incoming = make(map[int]*incomingPartition)
+	host.API().ServeStore(ckhttp.StoreEndpoints{Export: s.serveExport, Restore: s.serveRestore})
 	host.AddMetrics(s.collectMetrics)
 	node.OnTransition(s.onTransition)
 	if splitter, ok := backend.(Splitter); ok {
@@ -196,7 +202,8 @@ func New(node *clusterkit.ClusterKit, backend Backend, options Options) (*Store,
 //
 // After these errors, nothing was written:
 //   - A *NotPrimaryError if another node is the primary, or if there is none for five seconds.
-//   - ErrUnavailable if the partition lacks Settings.MinInSyncReplicas, or the node is not running.
+//   - ErrUnavailable if the partition lacks Settings.MinInSyncReplicas, a restore is unfinished, or the node is not
+//     running.
 //   - ErrInvalid if the change exceeds [MaxChangeBytes], or if Apply has rejected it with that error.
 //   - ctx.Err() by itself.
 //
@@ -247,6 +254,9 @@ func (s *Store) write(
 	// ClusterKit.Write takes any error of its function for a partial write, so a refusal goes around it.
 	var refusal error
 	err := s.ownership.Write(ctx, key, func(ctx context.Context, token ownership.Token) (err error) {
+		if refusal = s.checkNotRestoring(); refusal != nil {
+			return nil
+		}
 		if refusal = s.awaitAbandoned(ctx, token.Partition); refusal != nil {
 			return nil
 		}
@@ -269,12 +279,17 @@ func (s *Store) write(
 
 // Read calls read, which reads the key from the backend, while this node is the key's primary. If Read returns nil,
 // read has seen every write that was acknowledged before. Read may call it more than once, so use the result only
-// afterwards. The errors are that of read, and those of ClusterKit.Read.
+// afterwards. The errors are that of read, those of ClusterKit.Read, and ErrUnavailable during a restore.
 func (s *Store) Read(ctx context.Context, key string, read func(partition int) error) error {
 	if read == nil {
 		return fmt.Errorf("%w: Read needs a function", clusterkit.ErrInvalid)
 	}
-	return s.node.Read(ctx, key, func(p *clusterkit.Partition) error { return read(p.Index) })
+	return s.node.Read(ctx, key, func(p *clusterkit.Partition) error {
+		if err := s.checkNotRestoring(); err != nil {
+			return err
+		}
+		return read(p.Index)
+	})
 }
 
 func checkSize(key string, data []byte) error {
