@@ -75,7 +75,7 @@ func sampleCommands() []Command {
 			},
 			{Kind: topology.ProblemDisconnected, Node: "node-1", Peer: "node-2"},
 		}},
-		RaiseClusterVersion{To: 11},
+		RaiseClusterVersion{To: 12},
 		RaiseTokens{Revision: 9},
 		RaiseOffsets{Revision: 9},
 		RebuildTables{Node: "node-1", UUID: "u", Incarnation: 2, Responders: map[string]uint64{"node-2": 1}},
@@ -202,7 +202,7 @@ func TestCodec_MatchesTheGoldenFiles(t *testing.T) {
 			if err != nil {
 				t.Fatal(err)
 			}
-			return golden.Format(t, filepath.Join("testdata", "log", "v11", name), encoded)
+			return golden.Format(t, filepath.Join("testdata", "log", "v12", name), encoded)
 		}
 	}
 	var covered []string
@@ -240,7 +240,7 @@ func TestCodec_HasOnlyTheReleasedFields(t *testing.T) {
 		fields = appendFields(fields, kind, reflect.TypeOf(command))
 	}
 	slices.Sort(fields)
-	golden.Format(t, "testdata/log/v11-fields.golden", []byte(strings.Join(fields, "\n")+"\n"))
+	golden.Format(t, "testdata/log/v12-fields.golden", []byte(strings.Join(fields, "\n")+"\n"))
 }
 
 // appendFields appends the JSON path and the kind of each scalar in a type.
@@ -281,32 +281,32 @@ func TestDecode_RejectsMalformedInput(t *testing.T) {
 		"format version 7":         "\x07{}",
 		"format version 8":         "\x08{}",
 		"format version 9":         "\x09{}",
-		"format version 10":        "\x0a{}",
+		"format version 11":        "\x0b{}",
 		"format version 99":        "\x63{}",
-		"unknown command kind":     "\x0b" + `{"commands":[{"kind":"reboot","body":{}}]}`,
-		"unknown field":            "\x0b" + `{"commands":[{"kind":"place","body":{"Node":"a"}}]}`,
-		"bytes after the value":    "\x0b" + `{"commands":[]}x`,
-		"decode place":             "\x0b" + `{"commands":[{"kind":"place"}]}`,
-		"at most 128":              "\x0b" + `{"id":"` + strings.Repeat("x", 129) + `"}`,
-		"cannot unmarshal":         "\x0b" + `{"commands":8}`,
-		"cannot unmarshal number ": "\x0b" + `{"commands":[{"kind":"place","body":{"Partition":1e99}}]}`,
+		"unknown command kind":     "\x0c" + `{"commands":[{"kind":"reboot","body":{}}]}`,
+		"unknown field":            "\x0c" + `{"commands":[{"kind":"place","body":{"Node":"a"}}]}`,
+		"bytes after the value":    "\x0c" + `{"commands":[]}x`,
+		"decode place":             "\x0c" + `{"commands":[{"kind":"place"}]}`,
+		"at most 128":              "\x0c" + `{"id":"` + strings.Repeat("x", 129) + `"}`,
+		"cannot unmarshal":         "\x0c" + `{"commands":8}`,
+		"cannot unmarshal number ": "\x0c" + `{"commands":[{"kind":"place","body":{"Partition":1e99}}]}`,
 	}
 	for want, b := range entries {
 		if e, err := DecodeEntry([]byte(b)); err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("entry %q: got %+v, %v, want an error with %q", b, e, err, want)
 		}
 	}
-	head := "\x0b" +
+	head := "\x0c" +
 		`{"cluster_id":"c","config":{"ClusterName":"n","PartitionCount":1,"ReplicationFactor":1},"version":9,` +
-		`"cluster_version":11,"initial_partitions":1,"buckets":1,`
+		`"cluster_version":12,"initial_partitions":1,"buckets":1,`
 	node := `"nodes":[{"ID":"a","UUID":"u","Incarnation":1,"Weight":1,"State":1}],`
 	snapshots := map[string]string{
 		"no bytes":           "",
-		"never bootstrapped": "\x0b" + `{"nodes":[null]}`,
+		"never bootstrapped": "\x0c" + `{"nodes":[null]}`,
 		"node 0 is missing": head +
 			`"nodes":[null],"partitions":[{"ID":"partition-0","Replicas":[{"Node":"a"}]}]}`,
 		"0 partitions, configured 1": head + `"partitions":null}`,
-		"PartitionCount 99999999999": "\x0b" +
+		"PartitionCount 99999999999": "\x0c" +
 			`{"cluster_id":"c","config":{"ClusterName":"n","PartitionCount":99999999999,"ReplicationFactor":1}}`,
 		"partition 0 is missing": head + `"partitions":[null]}`,
 		"missing or misnamed":    head + `"partitions":[{"ID":"partition-0","Index":-1}]}`,
@@ -324,7 +324,7 @@ func TestDecode_RejectsMalformedInput(t *testing.T) {
 		"node Weight -1": head +
 			`"nodes":[{"ID":"a","UUID":"u","Incarnation":1,"Weight":-1,"State":1}],` +
 			`"partitions":[{"ID":"partition-0"}]}`,
-		"but cluster version 12": head + `"cluster_version":12,"partitions":[{"ID":"partition-0"}]}`,
+		"but cluster version 13": head + `"cluster_version":13,"partitions":[{"ID":"partition-0"}]}`,
 		"300 receipts": head + `"partitions":[{"ID":"partition-0"}],"receipts":[` +
 			strings.Repeat("{},", 299) + `{}]}`,
 	}
