@@ -162,11 +162,11 @@ func (c *ClusterKit) Token(p *Partition) (FencingToken, error) {
 // Replicate brings a change to the followers of the token's partition. Call it in the function of [ClusterKit.Write],
 // after this node has stored the change, and return its error.
 //
-// It calls send concurrently for each node of GetReplicas. Send returns nil once that node has stored
-// the change. Replicate marks a node out of sync if send fails or panics, or if the node is lastingly
-// slower than the others; see Options.SlowStoreThreshold. It returns nil when every replica that could
-// become the primary has the change, and they are at least Settings.MinInSyncReplicas. If too few have it,
-// the write fails and the followers stay in sync. Validate the change first, because a follower that
+// It calls send concurrently for each node of GetReplicas. Send returns nil once that node has stored the change.
+// Replicate marks a node out of sync if send fails or panics, or if the node is lastingly slower than the others; see
+// Options.SlowStoreThreshold. It returns nil when every replica that could become the primary has the change, and they
+// are at least Settings.MinInSyncReplicas. If too few have it, the write fails and the followers stay in sync although
+// they may differ, so repair the key as docs/own-protocol.md says. Validate the change first, because a follower that
 // rejects it has to copy the whole partition.
 //
 // Canceling ctx does not stop the change between two replicas. Each send has five seconds, or until the

@@ -18,7 +18,7 @@ import (
 	"github.com/skshohagmiah/clusterkit/store"
 )
 
-// The faults of a backend, besides readsAnyNode, dropsByPrefix, copiesOnePage and forgetsOnRestart.
+// The faults of a backend, besides those that it shares with kv.
 const (
 	savesByPrefix       fault = "Save includes partition 10 in partition 1"
 	loadsByPrefix       fault = "Load of partition 1 clears partition 10"
@@ -26,6 +26,8 @@ const (
 	loadMerges          fault = "Load keeps the old rows"
 	applyIgnoresDeletes fault = "Apply ignores deletes"
 )
+
+var errNoRows = errors.New("the partition has no rows")
 
 // backend is a store on package store that forwards no request. Like an embedded database, it keeps all partitions in
 // one key space. It is correct, except for its fault.
@@ -103,9 +105,12 @@ func (b *backend) Apply(_ context.Context, changes []store.Change) error {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	for _, change := range changes {
-		if key := rowKey(change.Partition, change.Key); len(change.Data) > 0 {
+		switch key := rowKey(change.Partition, change.Key); {
+		case len(change.Data) > 0:
 			b.rows[key] = string(change.Data)
-		} else if b.fault != applyIgnoresDeletes {
+		case b.fault == refusesAbsentDelete && b.rows[key] == "":
+			return errors.New("the key does not exist")
+		case b.fault != applyIgnoresDeletes:
 			delete(b.rows, key)
 		}
 	}
@@ -141,7 +146,11 @@ func (b *backend) Load(_ context.Context, partition int, from io.Reader) error {
 func (b *backend) Drop(_ context.Context, partition int) error {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	b.remove(b.keys(partition, dropsByPrefix))
+	keys := b.keys(partition, dropsByPrefix)
+	if len(keys) == 0 && b.fault == cannotDropEmpty {
+		return errNoRows
+	}
+	b.remove(keys)
 	return nil
 }
 

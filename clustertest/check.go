@@ -14,7 +14,8 @@ import (
 type Promise uint8
 
 const (
-	// SurvivesFailures promises that none is lost, even if a node crashes or the network fails. It is the zero value.
+	// SurvivesFailures promises that none is lost, even if a node crashes or the network fails, and that the replicas
+	// agree again after a failed write. It is the zero value.
 	SurvivesFailures Promise = iota
 	// SurvivesPlannedChanges promises only that joins, moves, leaves and rolling restarts lose none. It suits a store
 	// that responds before it replicates. A failure may lose any key, but the store must work again afterwards.
@@ -37,7 +38,7 @@ type Store[A any] struct {
 	Write func(store A, ctx context.Context, key, value string) error
 	// Read returns the value of a key. A missing key is not an error: return false and nil.
 	Read func(store A, ctx context.Context, key string) (value string, found bool, err error)
-	// Delete removes a key. Its result means the same as that of Write.
+	// Delete removes a key, which need not exist. Its result means the same as that of Write.
 	Delete func(store A, ctx context.Context, key string) error
 
 	// Promise is what the store promises. Default: SurvivesFailures.
@@ -70,17 +71,22 @@ type Store[A any] struct {
 // The test fails if:
 //   - A read misses a write or a delete that was acknowledged before the read began.
 //   - Concurrent writes of a key have been acknowledged, and later reads disagree on the winner.
-//   - A healthy cluster refuses a request for 30 s, or the cluster does not become healthy again.
+//   - A write has failed, and the replicas still differ when the cluster has been healthy for 12 s. The check reads
+//     them in turn, and fails if the write appears and then vanishes. SurvivesPlannedChanges omits this test.
+//   - A healthy cluster refuses a request for 30 s, or the cluster does not become healthy again. The requests include
+//     the delete of a missing key, and a second write of the same value.
+//   - The store cannot copy or drop an empty partition.
 //   - A call panics, or has not returned a minute after its deadline.
 //   - Two nodes forward a request back and forth. The check sees that only if each hop takes a connection, as
 //     with HTTP/1.1.
 //
 // The message has the key, its writes and reads, the events, and the rule of docs/own-protocol.md that is probably
-// broken. Requests may fail during an event, and a failed write may appear and disappear. A killed node keeps all that
-// it has written to its files, so the check does not find a missing fsync. Because a failed write may appear at any
-// time, it also misses a replica that accepts the late write of a former primary. Virtual time stands still while code
-// runs, so it rarely finds a race between two statements that do not wait. It restores no older disk, so it misses the
-// lack of OnPosition.
+// broken. Requests may fail during an event. The check demands a repair only of the writes that it makes fail with
+// short faults of the network, so one that a crash has interrupted may appear and disappear. A killed node keeps all
+// that it has written to its files, so the check does not find a missing fsync. Because a failed write may appear at
+// any time, it also misses a replica that accepts the late write of a former primary. Virtual time stands still while
+// code runs, so it rarely finds a race between two statements that do not wait. It restores no older disk, so it misses
+// the lack of OnPosition.
 //
 // The check sets Options.MinCopyTime to -1, because its partitions are so small that the timer would hide a hook which
 // returns before its copy ends. If you rely on that timer, set it in an [Option].

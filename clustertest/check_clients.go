@@ -159,27 +159,39 @@ func (c *checker[A]) write(node int, key, value string) {
 	c.do(operation{key: key, value: value, node: c.primaryOf(key)})
 }
 
-// insist repeats a request to a healthy cluster until it succeeds, and otherwise fails the check.
-func (c *checker[A]) insist(request operation) {
-	c.insistAt(pick(c.nodes()), request)
+// insist repeats a request to a healthy cluster until it succeeds, and otherwise fails the check. It returns the
+// successful attempt, or nil if the check has failed.
+func (c *checker[A]) insist(request operation) *operation {
+	return c.insistAt(pick(c.nodes()), request)
 }
 
 // insistAt is like insist, and tries the given node first.
-func (c *checker[A]) insistAt(node int, request operation) {
+func (c *checker[A]) insistAt(node int, request operation) *operation {
 	request.node = node
 	deadline := c.now() + refusalTimeout
 	for failures := 1; c.ctx.Err() == nil; failures++ {
 		o := c.do(request)
 		if o.err == nil {
-			return
+			return o
 		}
 		if c.now() > deadline {
 			c.fail(fmt.Sprintf("the cluster is healthy, but each %s of %q has failed for %v: %v",
-				o.verb(), o.key, refusalTimeout, o.err), o,
-				"The store must serve requests again after an event. For a missing key, Read must return no error.")
+				o.verb(), o.key, refusalTimeout, o.err), o, c.adviseOnRefusal(o))
 		}
 		c.sleep(wakeup.Backoff(failures, time.Millisecond, time.Second))
 		request.node = c.primaryOf(request.key)
+	}
+	return nil
+}
+
+func (c *checker[A]) adviseOnRefusal(o *operation) string {
+	switch {
+	case o.isRead || o.event.tests != ruleRepeat:
+		return "The store must serve requests again after an event. For a missing key, Read must return no error."
+	case c.hasBackend:
+		return advise(backendRepeat)
+	default:
+		return advise(ruleRepeat)
 	}
 }
 

@@ -64,13 +64,17 @@ type scheduledEvent struct {
 // schedule puts the mildest events first, so that a fault shows in the simplest story that can show it.
 func (c *checker[A]) schedule() []scheduledEvent {
 	events := []scheduledEvent{
+		{event{"empty partitions move", targeted, ruleDropEmpty}, c.dropEmptyPartitions},
 		{event{"clients use a healthy cluster", calm, ""}, c.fill},
+		{event{"clients repeat their changes", targeted, ruleRepeat}, c.repeatChanges},
 		{event{"the primary roles move", planned, ruleOwnKey}, c.moveRoles},
 		{event{"partition 1 moves, and partition 10 stays", targeted, rulePrefix}, c.movePrefix},
 		{event{"a replica with old rows loads a copy", targeted, ruleCopyDeletes}, c.loadOverOldRows},
 		{event{"a node joins", planned, ""}, c.join},
 		{event{"a node leaves", planned, ""}, c.leave},
 		{event{"a rolling restart", planned, ""}, c.restartInTurn},
+		{event{"writes reach no follower", targeted, ruleAcknowledge}, c.reachNoFollower},
+		{event{"writes reach one follower, unconfirmed", targeted, ruleAcknowledge}, c.loseConfirmations},
 		{event{"replicas move, and their primaries hear of it late", failure, ruleMergeCopy}, c.moveUnnoticed},
 		{event{"a firewall rejects connections", failure, ruleAcknowledge}, c.rejectLinks},
 		{event{"a firewall rejects copies", failure, ruleFinishCopy}, c.rejectCopies},
@@ -109,6 +113,16 @@ func (c *checker[A]) fill() {
 			c.finishKey(partition, key, false)
 		}
 	})
+}
+
+// repeatChanges insists on each kind of change, in each state of a key. The other events excuse failed requests, so a
+// change that can never succeed would hide among those.
+func (c *checker[A]) repeatChanges() {
+	key, first, second := c.newKey(pick(c.used)), c.newValue(), c.newValue()
+	for _, value := range []string{absent, first, first, second, absent, absent, first} {
+		c.insist(operation{key: key, value: value})
+		c.insist(readOf(key))
+	}
 }
 
 func (c *checker[A]) moveRoles() {
@@ -167,7 +181,7 @@ func (c *checker[A]) moveUnnoticed() {
 		c.step("%s hears of changes %v late", nodeID(late), topologyLag)
 		c.cluster.network.SetLink(nodeIP(leader), nodeIP(late), simnet.Link{Delay: topologyLag})
 		for _, p := range c.usedPartitions() {
-			targets := slices.DeleteFunc(c.nodes(), func(i int) bool { return holds(p, nodeID(i)) })
+			targets := c.nodesWithout(p)
 			sources := slices.DeleteFunc(without(c.nodes(), late), func(i int) bool { return !holds(p, nodeID(i)) })
 			if p.Primary == nodeID(late) && len(targets) > 0 && len(sources) > 0 {
 				// The cluster refuses if the partition is already moving, which serves as well.
@@ -391,6 +405,11 @@ func (c *checker[A]) leader() int {
 
 // followers returns the nodes other than the Raft leader.
 func (c *checker[A]) followers() []int { return without(c.nodes(), c.leader()) }
+
+// nodesWithout returns the nodes that do not hold a partition.
+func (c *checker[A]) nodesWithout(p *clusterkit.Partition) []int {
+	return slices.DeleteFunc(c.nodes(), func(i int) bool { return holds(p, nodeID(i)) })
+}
 
 func without(nodes []int, node int) []int {
 	return slices.DeleteFunc(slices.Clone(nodes), func(i int) bool { return i == node })

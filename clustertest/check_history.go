@@ -36,6 +36,7 @@ func (o *operation) precedes(other *operation) bool {
 //
 // It demands less than linearizability, which the rules of docs/own-protocol.md do not give: a write that is in flight
 // or has failed may be on only some replicas, so reads may alternate between it and the value before.
+// Only compareReplicas demands that this ends.
 type history []*operation
 
 // allows reports whether a successful read has returned a value that nothing had replaced when the read began.

@@ -15,6 +15,7 @@ type rule string
 
 const (
 	sectionWrite    = "\nSee docs/own-protocol.md#write-on-the-primary"
+	sectionRepair   = "\nSee docs/own-protocol.md#repair-a-failed-write"
 	sectionCopy     = "\nSee docs/own-protocol.md#copy-a-partition"
 	sectionYourself = "\nSee docs/own-protocol.md#handle-failures-of-your-data"
 
@@ -25,6 +26,10 @@ const (
 		"send it with Replicate, and return every error." + sectionWrite
 	ruleOwnKey rule = "Call Write instead of checking IsPrimary, because the partition can move during a write. " +
 		"If you replicate later, finish that in RoleRevoked." + sectionWrite
+	ruleRepeat rule = "A change must succeed whatever its key holds, because a client repeats a failed one. " +
+		"That includes the delete of a missing key." + sectionWrite
+	ruleRepair rule = "Repair a failed write within 10 s, because only some replicas may have it: " +
+		"let the primary write the key's current value again, until that succeeds." + sectionRepair
 	ruleForwardOnce rule = "Forward a request at most once, or use a route." + sectionWrite
 	ruleFinishCopy  rule = "Finish the copy before the hook returns, and report a copy that has failed." + sectionCopy
 	ruleMergeCopy   rule = "A copy must keep the newer values and tombstones that have overtaken it, " +
@@ -34,7 +39,8 @@ const (
 		sectionCopy
 	rulePrefix rule = "Copy and delete only the rows of one partition. The key prefix \"1\" also matches " +
 		"partition 10, so end it with a separator." + sectionCopy
-	ruleStorage rule = "Say what survives a restart: store each write on disk before you acknowledge it, " +
+	ruleDropEmpty rule = "For RoleNone, the hook must succeed even if the partition has no rows." + sectionCopy
+	ruleStorage   rule = "Say what survives a restart: store each write on disk before you acknowledge it, " +
 		"or set StorageVolatile (here: pass clustertest.Volatile)." + sectionYourself
 )
 
@@ -46,12 +52,17 @@ const (
 	backendUseStore rule = "Make each change with Store.Write, and wrap each read in Store.Read." + sectionStore
 	backendApply    rule = "Apply must store every change, also a delete, in the order of the batch, " +
 		"and return every error." + sectionBackend
+	backendRepeat rule = "Apply must accept a change whatever its key holds, also a second time. " +
+		"That includes the delete of a missing key." + sectionBackend
+	backendRepair rule = "Change your data only in the methods of the backend, and let Load replace the partition. " +
+		"Otherwise the store cannot repair a failed write." + sectionBackend
 	backendCopyAll rule = "Save must write every row of its partition, also after the first page, " +
 		"and Load must store them all. Both must return every error." + sectionBackend
 	backendReplace rule = "Load must replace the partition, so delete its old rows first." + sectionBackend
 	backendPrefix  rule = "Save, Load and Drop must touch only the rows of their partition. " +
 		"The key prefix \"1\" also matches partition 10, so end it with a separator." + sectionBackend
-	backendStorage rule = "Apply and Load must store their data on disk before they return. " +
+	backendDropEmpty rule = "Drop must succeed even if the partition has no rows." + sectionBackend
+	backendStorage   rule = "Apply and Load must store their data on disk before they return. " +
 		"Otherwise set StorageVolatile (here: pass clustertest.Volatile)." + sectionBackend
 )
 
@@ -106,7 +117,7 @@ func (a anomaly) probableRules() (rules []rule) {
 	if missed == nil {
 		return nil
 	}
-	if e.kind == targeted && e.tests != "" {
+	if e.kind == targeted && e.tests != "" && e.tests != ruleRepeat { // A refusal breaks that rule, not a read.
 		return []rule{e.tests}
 	}
 	suspect := func(r rule, hasEvidence bool) {

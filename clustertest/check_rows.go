@@ -2,6 +2,7 @@ package clustertest
 
 import (
 	"context"
+	"fmt"
 	"slices"
 	"sync"
 
@@ -25,6 +26,21 @@ const (
 	// bulkClients share the requests for those keys, so that a store can sync several writes together.
 	bulkClients = 32
 )
+
+// dropEmptyPartitions checks the moves by which the cluster has formed, when no partition had a key. The cluster has
+// waited for their copies, but it is healthy even if a source keeps failing to drop its replica.
+func (c *checker[A]) dropEmptyPartitions() {
+	c.sleep(briefly) // A source drops its replica after the move.
+	for _, node := range c.nodes() {
+		if err := poll(c.ctx, refusalTimeout, c.cluster.process(node).checkHooks); err != nil {
+			broken := ruleDropEmpty
+			if c.hasBackend {
+				broken = backendDropEmpty
+			}
+			c.fail(fmt.Sprintf("after %v, %v", refusalTimeout, err), nil, advise(broken))
+		}
+	}
+}
 
 // movePrefix makes the primary of partition 10 drop partition 1 and copy it, from a node that has both partitions.
 // It reads partition 10 after each move, because the second could repair the damage of the first.
@@ -138,7 +154,7 @@ func (c *checker[A]) moveLargePartition() {
 		keys[n] = c.newKey(largePartition)
 	}
 	c.step("clients write %d keys of one partition", len(keys))
-	c.requestAll(keys, func(key string) operation { return operation{key: key, value: c.newValue()} })
+	c.requestAll(keys, c.writeOf)
 
 	for _, target := range c.nodes() {
 		if p := c.latest().Partitions[largePartition]; !holds(p, nodeID(target)) {
@@ -152,6 +168,8 @@ func (c *checker[A]) moveLargePartition() {
 }
 
 func readOf(key string) operation { return operation{key: key, isRead: true} }
+
+func (c *checker[A]) writeOf(key string) operation { return operation{key: key, value: c.newValue()} }
 
 // requestAll insists on one request for each key. It asks the primaries, which saves the time of forwarding.
 func (c *checker[A]) requestAll(keys []string, request func(key string) operation) {

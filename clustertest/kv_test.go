@@ -44,6 +44,13 @@ const (
 	ignoresUnknown   fault = "a write with an unknown outcome is acknowledged"
 	dropsByPrefix    fault = "partition 1 takes partition 10 with it when it leaves"
 	copiesOnePage    fault = "the copy stops after one page"
+
+	refusesAbsentDelete fault = "the delete of a missing key fails"
+	refusesSameValue    fault = "the second write of a value fails"
+	cannotDropEmpty     fault = "an empty partition cannot be dropped"
+	neverRepairs        fault = "a failed write stays on the primary"
+	undoesFailedWrite   fault = "a failed write stays on a follower"
+	repairsNoDelete     fault = "a failed delete stays on the primary"
 )
 
 const (
@@ -52,6 +59,8 @@ const (
 	sendTimeout = 2 * time.Second
 	// pageRows is the largest of the usual page sizes.
 	pageRows = 1024
+	// defaultRepairPause is the pause between two attempts to repair the failed writes.
+	defaultRepairPause = time.Second
 )
 
 // kv is a replicated map that follows docs/own-protocol.md, except for its fault.
@@ -62,6 +71,8 @@ type kv struct {
 
 	mu     sync.Mutex
 	shards map[int]*shard
+	// failedKeys has the keys whose replicas may differ, because a write has failed on this node.
+	failedKeys map[string]bool
 }
 
 type shard struct {
@@ -97,9 +108,12 @@ type message struct {
 }
 
 // kvStore describes a kv that keeps its data through a restart. Without Close, it is volatile.
-func kvStore(f fault) Store[*kv] {
+func kvStore(f fault) Store[*kv] { return kvStoreThatRepairsEvery(defaultRepairPause, f) }
+
+func kvStoreThatRepairsEvery(pause time.Duration, f fault) Store[*kv] {
 	setup := func(ck *clusterkit.ClusterKit) *kv {
 		s := &kv{ck: ck, client: HTTPClient(ck), fault: f, shards: make(map[int]*shard)}
+		s.failedKeys = make(map[string]bool)
 		if saved, err := os.ReadFile(s.path()); err == nil && f != forgetsOnRestart {
 			_ = json.Unmarshal(saved, &s.shards) // The check would notice the loss.
 		}
@@ -108,6 +122,7 @@ func kvStore(f fault) Store[*kv] {
 			ck.OnPartitionChange(s.startCopy)
 		}
 		ck.Mount(s)
+		go s.repairEvery(pause)
 		return s
 	}
 	return Store[*kv]{Setup: setup, Write: (*kv).set, Read: (*kv).get, Delete: (*kv).delete, Close: (*kv).save}
@@ -178,13 +193,63 @@ func (s *kv) write(ctx context.Context, p *clusterkit.Partition, m message) erro
 	case writesAreUnordered: // Write would run the writes of a key one at a time.
 		return s.ck.Replicate(ctx, token, s.put(m, p.Epoch))
 	}
+	hasBegun := false
 	err := s.ck.Write(ctx, m.Key, func(ctx context.Context, token clusterkit.FencingToken) error {
-		return s.ck.Replicate(ctx, token, s.put(m, token.Epoch))
+		var current row
+		s.with(m.Partition, func(own *shard) { current = own.Rows[m.Key] })
+		switch isSame := m.Row.Value == current.Value; {
+		case m.Op == "repair":
+			m.Row.Value = current.Value
+		case isSame && current.Value == "" && s.fault == refusesAbsentDelete:
+			return errors.New("the key does not exist")
+		case isSame && current.Value != "" && s.fault == refusesSameValue:
+			return errors.New("no row has changed")
+		}
+		hasBegun = true
+		err := s.ck.Replicate(ctx, token, s.put(m, token.Epoch))
+		if err != nil && s.fault == undoesFailedWrite {
+			s.with(m.Partition, func(own *shard) { own.Rows[m.Key] = current })
+		}
+		return err
 	})
-	if s.fault == ignoresUnknown && errors.Is(err, clusterkit.ErrUnknown) {
+	switch {
+	case s.fault == ignoresUnknown && errors.Is(err, clusterkit.ErrUnknown):
 		return nil
+	case s.fault == neverRepairs, s.fault == undoesFailedWrite, s.fault == repairsNoDelete && m.Row.Value == "":
+	case err != nil && hasBegun:
+		s.rememberFailed(m.Key)
 	}
 	return err
+}
+
+func (s *kv) rememberFailed(key string) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.failedKeys[key] = true
+}
+
+// repairEvery asks the primary of each failed key to write its value again. That may be another node by now.
+func (s *kv) repairEvery(pause time.Duration) {
+	for {
+		select {
+		case <-s.ck.Done():
+			return
+		case <-time.After(pause):
+		}
+		s.mu.Lock()
+		keys := s.failedKeys
+		s.failedKeys = make(map[string]bool) // A key that fails during its repair needs another.
+		s.mu.Unlock()
+		var repairs sync.WaitGroup
+		for key := range keys {
+			repairs.Go(func() {
+				if _, err := s.route(context.Background(), message{Op: "repair", Key: key}); err != nil {
+					s.rememberFailed(key)
+				}
+			})
+		}
+		repairs.Wait()
+	}
 }
 
 // put stores a new version, and returns a function that sends it to a replica.
@@ -220,6 +285,11 @@ func (s *kv) accept(m message) (err error) {
 func (s *kv) transition(ctx context.Context, t clusterkit.Transition) error {
 	switch {
 	case t.After == clusterkit.RoleNone:
+		var isEmpty bool
+		s.with(t.Partition, func(own *shard) { isEmpty = len(own.Rows) == 0 })
+		if isEmpty && s.fault == cannotDropEmpty {
+			return errNoRows
+		}
 		for p := range s.ck.Snapshot().Partitions {
 			hasPrefix := strings.HasPrefix(strconv.Itoa(p), strconv.Itoa(t.Partition))
 			if p == t.Partition || (hasPrefix && s.fault == dropsByPrefix) {

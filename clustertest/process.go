@@ -4,6 +4,7 @@ import (
 	"context"
 	"encoding/json"
 	"errors"
+	"fmt"
 	"net"
 	"net/http"
 	"net/http/httptest"
@@ -13,6 +14,7 @@ import (
 	"github.com/skshohagmiah/clusterkit"
 	"github.com/skshohagmiah/clusterkit/internal/tablehost"
 	"github.com/skshohagmiah/clusterkit/internal/testutil/simnet"
+	"github.com/skshohagmiah/clusterkit/raftstore/fsm"
 )
 
 // clusterPort is the port that a node gets when it asks for any port, if it is free. A restart thus keeps the address.
@@ -47,6 +49,22 @@ func (p *process[A]) hasBackend(ctx context.Context) bool {
 	}
 	p.get(ctx, "/status", &status)
 	return status.Hooks.Store != nil
+}
+
+// checkHooks returns nil if no hook has failed in its last call.
+func (p *process[A]) checkHooks(ctx context.Context) error {
+	var status struct {
+		Hooks struct {
+			Unfinished []fsm.UnfinishedHook `json:"unfinished"`
+		} `json:"hooks"`
+	}
+	p.get(ctx, "/status", &status)
+	for _, hook := range status.Hooks.Unfinished {
+		if hook.Failed {
+			return fmt.Errorf("%s still fails to take the role %q in %s", p.node.GetMyNodeID(), hook.Role, hook.Partition)
+		}
+	}
+	return nil
 }
 
 // get decodes a response of the node's HTTP API. An error leaves the result empty.

@@ -20,7 +20,8 @@ const (
 
 // hookStore is a key-value store whose program follows the rules of docs/own-protocol.md. The primary stores a write,
 // and calls Replicate. A replica rejects former primaries by their epochs. A learner replaces its data with that of the
-// primary, and a node without a role deletes the partition.
+// primary, and a node without a role deletes the partition. It does not repair failed writes; the kv of package
+// clustertest tests that rule.
 type hookStore struct {
 	*recordStore
 	// copyDuration is the least time that the copy of a partition takes.

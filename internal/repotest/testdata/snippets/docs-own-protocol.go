@@ -17,6 +17,7 @@ var (
 		CopyFrom(ctx context.Context, primary clusterkit.Node, partition int, version uint64) error
 		Delete(partition int) error
 		Put(token clusterkit.FencingToken, key, value string) (change []byte, err error)
+		RememberFailed(key string)
 		Send(ctx context.Context, follower clusterkit.Node, token clusterkit.FencingToken, change []byte) error
 	}
 )
