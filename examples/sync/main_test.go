@@ -42,7 +42,7 @@ func TestSync_KeepsEveryWriteThroughOneFailureAtATime(t *testing.T) {
 	})
 }
 
-func TestSync_ReadsAndCopiesWhatThePrimaryHasMissed(t *testing.T) {
+func TestSync_ReadsWhatThePrimaryHasMissed(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		c, kv := start(t, 3)
 		p, nodes := c.Locate("k")
@@ -51,12 +51,41 @@ func TestSync_ReadsAndCopiesWhatThePrimaryHasMissed(t *testing.T) {
 			c.Delay(node, time.Millisecond) // The primary answers first.
 		}
 		wantValue(t, kv, "k", "v")
-		c.Heal()
+	})
+}
+
+func TestSync_CopiesWhatThePrimaryHasMissed(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		c, kv := start(t, 3)
+		p, nodes := c.Locate("k")
+		for _, node := range nodes[1:] {
+			c.Merge(node, p, wire.Record{Key: "k", Value: "v", Exists: true, Version: 1})
+		}
 		for _, node := range nodes[1:] {
 			c.Restart(node)
 			c.WaitHealthy()
-			wantValue(t, kv, "k", "v")
 		}
+		wantValue(t, kv, "k", "v") // An earlier read would have repaired the primary.
+	})
+}
+
+func TestSync_FailedWriteStaysOnceItWasRead(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		c, kv := start(t, 3)
+		p, nodes := c.Locate("k")
+		c.Merge(nodes[0], p, wire.Record{Key: "k", Value: "long value", Exists: true, Version: 1})
+		for _, node := range nodes[1:] {
+			c.Delay(node, time.Millisecond) // The node with the value answers first.
+		}
+		limited := wire.Request{Op: wire.Get, Record: wire.Record{Key: "k"}, Limit: 1}
+		_, err := c.App(nodes[0]).Route(t.Context(), &limited)
+		must(t, err)
+		if got, ok := c.Merge(nodes[1], p)["k"]; ok {
+			t.Errorf("a limited read has stored %+v", got)
+		}
+		wantValue(t, kv, "k", "long value")
+		c.Kill(nodes[0])
+		wantValue(t, kv, "k", "long value")
 	})
 }
 

@@ -23,7 +23,7 @@ type Nodes struct{ InSync, Learners []string }
 // Do makes one attempt at a Get or a Put.
 func (n Nodes) Do(ctx context.Context, pool *wire.Pool, request *wire.Request) (wire.Response, error) {
 	if request.Op == wire.Get {
-		return Nodes{InSync: n.InSync}.ask(ctx, pool, *request)
+		return n.read(ctx, pool, *request)
 	}
 	if len(n.InSync)+len(n.Learners) < minCopies {
 		return wire.Response{}, fmt.Errorf("%w: a write needs two nodes, and %s has one: start another node, "+
@@ -33,20 +33,37 @@ func (n Nodes) Do(ctx context.Context, pool *wire.Pool, request *wire.Request) (
 	if request.Record.Version == 0 {
 		request.Record.Version = max(1, time.Now().UnixNano())
 	}
-	newest, err := n.ask(ctx, pool, *request)
+	newest, _, err := n.ask(ctx, pool, *request)
 	if err != nil || newest.Record.Version < request.Record.Version {
 		return newest, err
 	}
 	// The quorum has seen every acknowledged write. Whatever beats the second round is concurrent, and may win.
 	request.Record.Version = newest.Record.Version + 1
-	return n.ask(ctx, pool, *request)
+	newest, _, err = n.ask(ctx, pool, *request)
+	return newest, err
 }
 
-// ask sends a request to all nodes in parallel, and returns the newest answer of a quorum.
-func (n Nodes) ask(ctx context.Context, pool *wire.Pool, request wire.Request) (newest wire.Response, err error) {
+// read returns the newest record of a quorum. If the answers differ, that record may be a failed write that only one
+// node has. So read first stores it on a quorum, because the next read could otherwise miss it.
+func (n Nodes) read(ctx context.Context, pool *wire.Pool, request wire.Request) (wire.Response, error) {
+	newest, oldest, err := Nodes{InSync: n.InSync}.ask(ctx, pool, request)
+	isCut := request.Limit > 0 && len(newest.Record.Value) > request.Limit
+	if err != nil || newest.Record == oldest.Record || isCut {
+		return newest, err
+	}
+	request.Op, request.Record = wire.Put, newest.Record
+	_, _, err = n.ask(ctx, pool, request)
+	return newest, err
+}
+
+// ask sends a request to all nodes in parallel, and returns the newest and the oldest answer of a quorum.
+func (n Nodes) ask(
+	ctx context.Context, pool *wire.Pool, request wire.Request,
+) (newest, oldest wire.Response, err error) {
 	missing := slices.Concat(n.InSync, n.Learners)
 	next := pool.Send(request, missing...)
-	for range len(missing) {
+	asked := len(missing)
+	for range asked {
 		result := next(ctx)
 		if result.Err != nil {
 			err = result.Err
@@ -55,12 +72,15 @@ func (n Nodes) ask(ctx context.Context, pool *wire.Pool, request wire.Request) (
 		if result.Record.Newer(newest.Record) {
 			newest = result.Response
 		}
+		if isFirst := len(missing) == asked; isFirst || oldest.Record.Newer(result.Record) {
+			oldest = result.Response
+		}
 		missing = slices.DeleteFunc(missing, func(id string) bool { return id == result.Node })
 		if len(missing) == 0 || (len(missing) == 1 && n.canSpare(missing[0])) {
-			return newest, nil
+			return newest, oldest, nil
 		}
 	}
-	return wire.Response{}, fmt.Errorf("no quorum without %v: %w", missing, err)
+	return wire.Response{}, wire.Response{}, fmt.Errorf("no quorum without %v: %w", missing, err)
 }
 
 // canSpare reports whether all other nodes are a quorum. A learner must get every write, because it may have finished
