@@ -66,7 +66,13 @@ func (b *backend) Close() error {
 }
 
 func (b *backend) set(ctx context.Context, key, value string) error {
-	return b.replicated.Write(ctx, key, []byte(value))
+	err := b.replicated.Write(ctx, key, []byte(value))
+	if b.fault == undoesFailedWrite && errors.Is(err, clusterkit.ErrUnknown) {
+		if p, err := b.ck.GetPartition(key); err == nil {
+			_ = b.Apply(ctx, []store.Change{{Partition: p.Index, Key: key}}) // It fails only with another fault.
+		}
+	}
+	return err
 }
 
 func (b *backend) delete(ctx context.Context, key string) error { return b.set(ctx, key, "") }

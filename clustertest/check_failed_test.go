@@ -56,6 +56,9 @@ func TestCheckStore_FailsReplicasThatDifferAfterAFailedWrite(t *testing.T) {
 			wantFailure(t, err, string(ruleRepair))
 		})
 	}
+	t.Run("backend", func(t *testing.T) {
+		wantFailure(t, checkEvents(t, backendStore(t, undoesFailedWrite), failedWriteEvents), string(backendRepair))
+	})
 }
 
 func TestCheckStore_AllowsTenSecondsForARepair(t *testing.T) {
