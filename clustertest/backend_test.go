@@ -66,11 +66,23 @@ func (b *backend) Close() error {
 }
 
 func (b *backend) set(ctx context.Context, key, value string) error {
-	err := b.replicated.Write(ctx, key, []byte(value))
-	if b.fault == undoesFailedWrite && errors.Is(err, clusterkit.ErrUnknown) {
-		if p, err := b.ck.GetPartition(key); err == nil {
-			_ = b.Apply(ctx, []store.Change{{Partition: p.Index, Key: key}}) // It fails only with another fault.
-		}
+	if b.fault == undoesFailedWrite {
+		return b.setOrUndo(ctx, key, value)
+	}
+	return b.replicated.Write(ctx, key, []byte(value))
+}
+
+// setOrUndo puts the old value back after an error, without telling the store.
+func (b *backend) setOrUndo(ctx context.Context, key, value string) error {
+	undo := store.Change{Key: key}
+	err := b.replicated.Update(ctx, key, func(_ context.Context, partition int) ([]byte, error) {
+		b.mu.Lock()
+		defer b.mu.Unlock()
+		undo.Partition, undo.Data = partition, []byte(b.rows[rowKey(partition, key)])
+		return []byte(value), nil
+	})
+	if errors.Is(err, clusterkit.ErrUnknown) {
+		return errors.Join(err, b.Apply(ctx, []store.Change{undo}))
 	}
 	return err
 }

@@ -130,7 +130,7 @@ func (a anomaly) probableRules() (rules []rule) {
 			return !o.isRead && o.event == e && o.precedes(a.read) && (missed.isRead || o == missed) && matches(o)
 		})
 	}
-	neededCopy := missed.event != e ||
+	neededCopy := missed.event != e || !holds(missed.after, a.read.after.Primary) ||
 		!holds(missed.before, a.read.before.Primary) || !holds(missed.before, a.read.after.Primary)
 	wasOut := !isComplete(missed.before) || !isComplete(missed.after)
 
