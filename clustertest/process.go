@@ -61,7 +61,8 @@ func (p *process[A]) checkHooks(ctx context.Context) error {
 	p.get(ctx, "/status", &status)
 	for _, hook := range status.Hooks.Unfinished {
 		if hook.Failed {
-			return fmt.Errorf("%s still fails to take the role %q in %s", p.node.GetMyNodeID(), hook.Role, hook.Partition)
+			return fmt.Errorf("%s still fails to take the role %q in %s",
+				p.node.GetMyNodeID(), hook.Role, hook.Partition)
 		}
 	}
 	return nil
