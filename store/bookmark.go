@@ -79,6 +79,8 @@ type savedState struct {
 	// Replicas has the progress by partition. It holds only in the store generation Generation.
 	Replicas   map[int]savedProgress `json:",omitempty"`
 	Generation uint64
+	// HasStopped is true after a clean stop. A snapshot of a running node's volume looks like a crash instead.
+	HasStopped bool `json:",omitempty"`
 }
 
 // savedProgress has the fields of a progress that is known.
@@ -113,6 +115,8 @@ type bookmarkKeeper struct {
 	clusterID func() string
 	// formerCluster is the Cluster of a bookmark that open has found without a record. It does not change afterwards.
 	formerCluster string
+	// afterCrash is the valid bookmark that open has found, unless the last process has stopped cleanly.
+	afterCrash bookmark
 
 	// expected is nil from a loss of data until the database has a new bookmark.
 	expected atomic.Pointer[bookmark]
@@ -148,6 +152,9 @@ func (k *bookmarkKeeper) open(ctx context.Context) (savedState, error) {
 	case found.continues(last.Bookmark):
 		k.expected.Store(&last.Bookmark)
 		last.Replicas = last.validReplicas(found)
+		if !last.HasStopped {
+			k.afterCrash = found
+		}
 		return last.savedState, nil
 	default:
 		if err := k.reportLoss(); err != nil {
@@ -245,6 +252,18 @@ func (k *bookmarkKeeper) check(ctx context.Context) (bookmark, error) {
 		return bookmark{}, err
 	}
 	return bookmark{}, errDataReplaced
+}
+
+// distrust reports a loss of data although the bookmark is valid, and replaces the bookmark.
+func (k *bookmarkKeeper) distrust(ctx context.Context) error {
+	if err := k.reportLoss(); err != nil {
+		return err
+	}
+	return k.whileWriting(ctx, func() error {
+		k.expected.Store(nil)
+		_, err := k.check(ctx)
+		return err
+	})
 }
 
 func (k *bookmarkKeeper) reportLoss() error {

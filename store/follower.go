@@ -15,7 +15,7 @@ import (
 func (s *Store) receiveChanges(ctx context.Context, conn net.Conn) error {
 	replies := &replyWriter{ready: make(chan struct{}, 1)}
 	s.goroutines.Go(func() {
-		replies.run(ctx, conn)
+		replies.run(ctx, conn, s.ownStamp)
 		_ = conn.Close()
 	})
 	// Waking the queue only before a read that may block lets all changes of one packet form one batch.
@@ -26,11 +26,12 @@ func (s *Store) receiveChanges(ctx context.Context, conn net.Conn) error {
 	}), bufferBytes)
 	entries := entryReader{from: in}
 	var envelope [envelopeBytes]byte
-	knownPartitions := 0
+	knownPartitions, hear := 0, s.witness.listen(nodeIDOf(conn))
 	for index := uint64(0); ; index++ {
 		if _, err := io.ReadFull(in, envelope[:]); err != nil {
 			return err
 		}
+		hear(decodeStamp(envelope[12:]))
 		e, err := entries.next()
 		if err != nil {
 			return err
@@ -126,7 +127,7 @@ func (r receipt) confirm(outcome reply) {
 	w := r.replies
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	if w.unsent = append(byteOrder.AppendUint64(w.unsent, r.index), byte(outcome)); len(w.unsent) == replyBytes {
+	if w.unsent = append(w.unsent, unsentReply{r.index, outcome}); len(w.unsent) == 1 {
 		wakeup.Signal(w.ready)
 	}
 }
@@ -135,16 +136,27 @@ func (r receipt) confirm(outcome reply) {
 type replyWriter struct {
 	ready  chan struct{}
 	mu     sync.Mutex
-	unsent []byte
+	unsent []unsentReply
+}
+
+type unsentReply struct {
+	index   uint64
+	outcome reply
 }
 
 // run writes replies until that fails or ctx is done.
-func (w *replyWriter) run(ctx context.Context, conn net.Conn) {
+func (w *replyWriter) run(ctx context.Context, conn net.Conn, ownStamp func() stamp) {
+	var replies []unsentReply
 	var encoded []byte
 	for wakeup.Wait(ctx, w.ready) {
 		w.mu.Lock()
-		encoded, w.unsent = w.unsent, encoded[:0]
+		replies, w.unsent = w.unsent, replies[:0]
 		w.mu.Unlock()
+		own := ownStamp()
+		encoded = encoded[:0]
+		for _, r := range replies {
+			encoded = appendStamp(append(byteOrder.AppendUint64(encoded, r.index), byte(r.outcome)), own)
+		}
 		if _, err := conn.Write(encoded); err != nil {
 			return
 		}

@@ -23,11 +23,11 @@ func clusterTag(clusterID string) string {
 // dropLeftovers cleans up after a node that has lost its DataDir, but not its database. The cluster takes it for a new
 // node, and so never tells it to drop its former partitions. formerCluster is the tag in its old bookmark.
 //
-// A database of another cluster is left alone, because it may have the only copy of its rows. For the same reason, a
-// partition must have all its replicas elsewhere, and must never have lost writes.
+// A database of another cluster may have the only copy of its rows, so those stay until the node's next start, at which
+// it drops every partition that it does not hold. For the same reason, a partition must have all its replicas
+// elsewhere, and must never have lost writes.
 func (s *Store) dropLeftovers(formerCluster string) {
-	isRegistered := func() (bool, error) { return s.isRegisteredIn(s.ownership.Topology()), nil }
-	if s.ownership.WaitUntil(s.lifetime, isRegistered) != nil {
+	if s.awaitRegistration() != nil {
 		return
 	}
 	t := s.ownership.Topology()

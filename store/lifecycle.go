@@ -44,6 +44,7 @@ func (s *Store) open(start uint64, isVolatile bool, recordLoss func() error) (er
 		changesProtocol: s.receiveChanges,
 		copyProtocol:    s.serveCopy,
 		compareProtocol: s.serveComparison,
+		witnessProtocol: s.serveWitness,
 		backupProtocol:  s.servePrimaryCall,
 	}
 	for protocol, handle := range handlers {
@@ -128,6 +129,13 @@ func (s *Store) isRegisteredIn(t *topology.Topology) bool {
 		self.StoreGeneration >= s.ownership.StoreGeneration()
 }
 
+// awaitRegistration fails only if the node stops.
+func (s *Store) awaitRegistration() error {
+	return s.ownership.WaitUntil(s.lifetime, func() (bool, error) {
+		return s.isRegisteredIn(s.ownership.Topology()), nil
+	})
+}
+
 // within calls f, and returns after a timeout even if f ignores its context.
 func (s *Store) within(ctx context.Context, timeout time.Duration, f func(context.Context) error) error {
 	ctx, cancel := context.WithTimeout(ctx, timeout)
@@ -148,6 +156,7 @@ func (a attachment) Run(ctx context.Context) error {
 	a.goroutines.Go(a.applyQueue)
 	a.goroutines.Go(a.repeatFailedChanges)
 	a.goroutines.Go(a.repairFollowers)
+	a.goroutines.Go(a.askWitnesses)
 	for _, serve := range a.servers {
 		a.goroutines.Go(serve)
 	}
@@ -180,7 +189,9 @@ func (s *Store) close(ctx context.Context) error {
 	if s.bookmarks == nil {
 		return nil
 	}
-	return s.bookmarks.close(ctx, s.stateWith((*partition).progressForReturn))
+	state := s.stateWith((*partition).progressForReturn)
+	state.HasStopped = s.ownStamp() != stamp{} // Otherwise the next process must still ask the witnesses.
+	return s.bookmarks.close(ctx, state)
 }
 
 // streamHandler serves one connection until it fails or ctx is done.

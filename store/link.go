@@ -22,20 +22,21 @@ import (
 // follower replies to each when its backend has applied it. The replies may come in any order, so that a slow
 // partition delays no other.
 //
-//	message: topology version (8) | number of partitions (4) | entry
-//	reply:   index of the message on this connection (8) | reply (1)
+//	message: topology version (8) | number of partitions (4) | stamp (16) | entry
+//	reply:   index of the message on this connection (8) | reply (1) | stamp (16)
 //
 // Nothing is ever sent twice. A follower that may have missed a change goes out, and catches up. If the write fails
 // instead, a later comparison takes the follower out.
 
 const (
 	// A change of a format needs a new protocol name. A node that lacks the name refuses the stream.
-	changesProtocol = "clusterkit/store/changes/1"
+	changesProtocol = "clusterkit/store/changes/2"
 	copyProtocol    = "clusterkit/store/copy/1"
 	compareProtocol = "clusterkit/store/compare/1"
+	witnessProtocol = "clusterkit/store/witness/1"
 
-	envelopeBytes = 12
-	replyBytes    = 9
+	envelopeBytes = 12 + stampBytes
+	replyBytes    = 9 + stampBytes
 	bufferBytes   = 64 << 10
 	// idleTimeout closes a link before a proxy or a NAT silently forgets it, which would fail the next change.
 	idleTimeout = 30 * time.Second
@@ -122,7 +123,7 @@ func (s *Store) runLink(l *link) error {
 		return err
 	}
 	context.AfterFunc(ctx, func() { _ = conn.Close() })
-	s.goroutines.Go(func() { cancel(s.links.readReplies(l, conn)) })
+	s.goroutines.Go(func() { cancel(s.links.readReplies(l, conn, s.witness.listen(l.nodeID))) })
 
 	idleChecks := time.NewTicker(idleTimeout / 2)
 	defer idleChecks.Stop()
@@ -131,7 +132,7 @@ func (s *Store) runLink(l *link) error {
 		select {
 		case <-l.posted:
 			runtime.Gosched() // The changes that are about to be posted join this write.
-			if err := sender.send(conn, s.links.takeUnsent(l, sender.spare)); err != nil {
+			if err := sender.send(conn, s.ownStamp(), s.links.takeUnsent(l, sender.spare)); err != nil {
 				return err
 			}
 			wasUsed = true
@@ -153,11 +154,11 @@ type messageSender struct {
 }
 
 // send writes messages, and keeps their slice as its spare one.
-func (m *messageSender) send(conn net.Conn, messages []message) error {
+func (m *messageSender) send(conn net.Conn, own stamp, messages []message) error {
 	for i := range messages {
 		m.encoded = byteOrder.AppendUint64(m.encoded, messages[i].version)
 		m.encoded = byteOrder.AppendUint32(m.encoded, uint32(messages[i].partitions)) //#nosec G115 -- see MaxPartitions
-		m.encoded = appendEntry(m.encoded, &messages[i].entry)
+		m.encoded = appendEntry(appendStamp(m.encoded, own), &messages[i].entry)
 		if len(m.encoded) < bufferBytes && i < len(messages)-1 {
 			continue
 		}
@@ -180,20 +181,21 @@ func (ls *links) takeUnsent(l *link, spare []message) []message {
 }
 
 // readReplies passes the follower's replies to the writers, until the connection fails.
-func (ls *links) readReplies(l *link, conn net.Conn) error {
+func (ls *links) readReplies(l *link, conn net.Conn, hear func(stamp)) error {
 	in := bufio.NewReader(conn)
 	var encoded [replyBytes]byte
 	for {
 		if _, err := io.ReadFull(in, encoded[:]); err != nil {
 			return fmt.Errorf("the connection has ended: %w", err)
 		}
-		index := byteOrder.Uint64(encoded[:])
+		index, outcome := byteOrder.Uint64(encoded[:]), reply(encoded[8])
+		hear(decodeStamp(encoded[9:]))
 		ls.mu.Lock()
 		r := l.waiting[index]
 		delete(l.waiting, index)
 		ls.mu.Unlock()
 		if r != nil {
-			ls.report(l, r, reply(encoded[replyBytes-1]).err())
+			ls.report(l, r, outcome.err())
 		}
 	}
 }

@@ -8,6 +8,8 @@ import (
 	"sync"
 	"time"
 
+	"golang.org/x/sync/errgroup"
+
 	"github.com/skshohagmiah/clusterkit/internal/topology"
 	"github.com/skshohagmiah/clusterkit/internal/util/wakeup"
 	"github.com/skshohagmiah/clusterkit/raftstore/fsm"
@@ -21,19 +23,19 @@ import (
 //
 // So after a failed send, and whenever a partition has changed in the topology, the primary compares positions with its
 // followers. It takes out one that differs, without blame, and that replica catches up or copies like any other. The
-// next one follows when the partition can spare it. While the replicas agree, a comparison costs no message.
+// next one follows when the partition can spare it. While nothing of that kind happens, it sends no message.
 
 const (
 	// compareInterval is the pause between two comparisons.
 	compareInterval = time.Second
 	// arrivalTimeout is how long a follower waits for the changes that were in flight when the primary asked.
 	arrivalTimeout = time.Second
-	// compareTimeout limits a comparison, and the commit of its result.
+	// compareTimeout limits a comparison, and the commits that follow it.
 	compareTimeout = 3 * time.Second
 	// quietPeriod is how long a follower's backend must not have failed before its repair begins.
 	quietPeriod = 2 * time.Second
-	// maxComparisonBytes limits a request and a response. It allows for every partition.
-	maxComparisonBytes = 128 * topology.MaxPartitions
+	// maxConcurrentCommits lets the repairs of many partitions begin together.
+	maxConcurrentCommits = 64
 )
 
 // compareRequest asks a follower how its replicas compare with the primary's. The response is a map[int]standing.
@@ -84,7 +86,7 @@ func (p *partition) standingTo(primary target) standing {
 // serveComparison responds to one compareRequest.
 func (s *Store) serveComparison(ctx context.Context, conn net.Conn) error {
 	var request compareRequest
-	if err := json.NewDecoder(io.LimitReader(conn, maxComparisonBytes)).Decode(&request); err != nil {
+	if err := json.NewDecoder(io.LimitReader(conn, maxExchangeBytes)).Decode(&request); err != nil {
 		return err
 	}
 	waitCtx, cancel := context.WithTimeout(ctx, arrivalTimeout)
@@ -111,11 +113,7 @@ func (s *Store) serveComparison(ctx context.Context, conn net.Conn) error {
 			standings[index] = standingUnclear // A repair would fail now, and could leave the wrong follower in sync.
 		}
 	}
-	if err := json.NewEncoder(conn).Encode(standings); err != nil {
-		return err
-	}
-	_, err := io.Copy(io.Discard, conn) // Closing first could reset the connection before the primary has read.
-	return err
+	return respond(conn, standings)
 }
 
 // occasion has everything that can make followers differ from their primary. It changes before they do.
@@ -142,10 +140,9 @@ func (s *Store) repairFollowers() {
 		for index, c := range due {
 			if c.isUnanimous() {
 				agreed[index] = c.occasion
-			} else if !s.beginRepair(t.Partitions[index], c.standings) {
-				break // The next comparison brings fresh results.
 			}
 		}
+		s.beginRepairs(t, due)
 	}
 }
 
@@ -201,12 +198,17 @@ func (s *Store) compare(t *topology.Topology, due map[int]*comparison) {
 			targetsByNode[nodeID][index] = c.target
 		}
 	}
+	ctx, cancel := context.WithTimeout(s.lifetime, compareTimeout)
+	defer cancel()
 	var requests sync.WaitGroup
 	var mu sync.Mutex
 	for nodeID, targets := range targetsByNode {
 		requests.Go(func() {
 			request := compareRequest{Version: t.Version, PartitionCount: len(t.Partitions), Targets: targets}
-			standings := s.ask(nodeID, request)
+			var standings map[int]standing
+			if s.request(ctx, nodeID, compareProtocol, request, &standings) != nil {
+				return
+			}
 			mu.Lock()
 			defer mu.Unlock()
 			for index := range targets {
@@ -215,23 +217,6 @@ func (s *Store) compare(t *topology.Topology, due map[int]*comparison) {
 		})
 	}
 	requests.Wait()
-}
-
-// ask returns the response of a follower, or nil if there is none.
-func (s *Store) ask(nodeID string, request compareRequest) (standings map[int]standing) {
-	ctx, cancel := context.WithTimeout(s.lifetime, compareTimeout)
-	defer cancel()
-	conn, err := s.host.DialStream(ctx, nodeID, compareProtocol)
-	if err != nil {
-		return nil
-	}
-	defer conn.Close()
-	defer context.AfterFunc(ctx, func() { _ = conn.Close() })()
-	if json.NewEncoder(conn).Encode(request) != nil ||
-		json.NewDecoder(io.LimitReader(conn, maxComparisonBytes)).Decode(&standings) != nil {
-		return nil
-	}
-	return standings
 }
 
 // canSpare reports whether p can do without a follower, without refusing writes or ending a move or a split.
@@ -262,21 +247,29 @@ func followerToRepair(t *topology.Topology, p *topology.Partition, standings map
 	return chosen
 }
 
-// beginRepair takes out a follower that differs, if compared has not changed since the comparison. It returns false if
-// the cluster has not accepted that.
-func (s *Store) beginRepair(compared *topology.Partition, standings map[string]standing) bool {
-	t := s.ownership.Topology()
-	p := t.Partitions[compared.Index]
-	hasLostData := !s.isRegisteredIn(t) // The followers are the sound replicas then.
-	if p.Version != compared.Version || hasLostData {
-		return true
-	}
-	r := followerToRepair(t, p, standings)
-	if r == nil {
-		return true
-	}
+// beginRepairs takes out one follower that differs in each partition that has not changed since the comparison. After a
+// failure, the next comparison tries again.
+func (s *Store) beginRepairs(compared *topology.Topology, comparisons map[int]*comparison) {
 	ctx, cancel := context.WithTimeout(s.lifetime, compareTimeout)
 	defer cancel()
+	var commits errgroup.Group
+	commits.SetLimit(maxConcurrentCommits)
+	for index, c := range comparisons {
+		t := s.ownership.Topology()
+		p := t.Partitions[index]
+		hasLostData := !s.isRegisteredIn(t) // The followers are the sound replicas then.
+		if p.Version != compared.Partitions[index].Version || hasLostData {
+			continue
+		}
+		if r := followerToRepair(t, p, c.standings); r != nil {
+			commits.Go(func() error { return s.takeOut(ctx, p, r) })
+		}
+	}
+	_ = commits.Wait()
+}
+
+// takeOut makes a follower catch up or copy, and blames no node.
+func (s *Store) takeOut(ctx context.Context, p *topology.Partition, r *topology.Replica) error {
 	err := s.host.Operate(ctx, fsm.MarkReplica{
 		Partition: p.Index, Epoch: p.Epoch, Node: r.Node, Session: r.Session, KeepsMinimum: true, Transient: true,
 	})
@@ -284,5 +277,5 @@ func (s *Store) beginRepair(compared *topology.Partition, standings map[string]s
 		s.logger.Info("replica may differ from the primary, and begins its repair",
 			"partition", p.ID, "replica", r.Node)
 	}
-	return err == nil
+	return err
 }

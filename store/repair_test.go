@@ -107,6 +107,31 @@ func TestRepair_BringsAFailedWriteToAllReplicas(t *testing.T) {
 	}
 }
 
+func TestRepair_BeginsInManyDistantPartitionsTogether(t *testing.T) {
+	run(t, setup{partitions: 256}, func(t *testing.T, l *lab) {
+		var writers sync.WaitGroup
+		versions := make(map[int]uint64)
+		l.Delay(0, 30*time.Millisecond)
+		l.databases[1].refuseChanges()
+		l.databases[2].refuseChanges()
+		for _, p := range l.latest().Partitions {
+			if key := l.keyIn(p.Index, "failed"); p.Primary == "node-0" {
+				versions[p.Index] = p.Version
+				writers.Go(func() { _ = l.App(0).Write(t.Context(), key, []byte("value")) })
+			}
+		}
+		writers.Wait()
+		l.databases[1].repair()
+		l.databases[2].repair()
+		time.Sleep(repairTime / 2)
+		for index, version := range versions {
+			if l.latest().Partitions[index].Version == version {
+				t.Fatalf("the repair of partition-%d has not begun", index)
+			}
+		}
+	})
+}
+
 func TestRepair_StopsNoWrites(t *testing.T) {
 	run(t, setup{options: store.Options{HistoryBytes: 400}}, func(t *testing.T, l *lab) {
 		primary, _ := l.roles(0)
@@ -409,20 +434,26 @@ func TestCrash_OfAllNodesRefusesNoWriteForACopy(t *testing.T) {
 }
 
 func TestUpdate_ReplicatesNothingFromAnEmptiedDatabase(t *testing.T) {
-	// After a second, the probe has come first and has given the database a new bookmark.
-	for _, delay := range []time.Duration{0, time.Second} {
-		t.Run(fmt.Sprint("delay=", delay), func(t *testing.T) {
+	for name, test := range map[string]struct {
+		delay   time.Duration
+		refusal error
+	}{
+		"it writes":              {},
+		"it refuses":             {refusal: errors.New("no such key")},
+		"a probe has come first": {delay: time.Second},
+	} {
+		t.Run(name, func(t *testing.T) {
 			run(t, setup{}, func(t *testing.T, l *lab) {
 				key := l.keyIn(0, "counter")
 				l.mustWrite(key, "41")
 				primary, _ := l.roles(0)
 				err := l.App(primary).Update(t.Context(), key, func(context.Context, int) ([]byte, error) {
 					l.databases[primary].restore(contents{})
-					time.Sleep(delay)
-					return []byte("1"), nil
+					time.Sleep(test.delay)
+					return []byte("1"), test.refusal
 				})
-				if err == nil {
-					t.Error("the update has succeeded")
+				if !errors.Is(err, clusterkit.ErrUnknown) {
+					t.Errorf("the update returns %v, want ErrUnknown", err)
 				}
 				l.await("it has copied", time.Minute, func() bool { return l.loads() >= 6 })
 			})

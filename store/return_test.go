@@ -1,6 +1,7 @@
 package store_test
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -211,6 +212,51 @@ func TestReturn_AnOldDumpNeverWins(t *testing.T) {
 				l.start(test.restored, (test.restored+1)%3)
 				time.Sleep(10 * time.Second)
 				l.start((test.restored + 2) % 3)
+			})
+		})
+	}
+}
+
+func TestReturn_AnOldVolumeNeverWinsAgainstARunningNode(t *testing.T) {
+	for name, test := range map[string]struct {
+		minInSync int
+		leave     func(*lab)
+		returning []int
+	}{
+		"two crash": {leave: func(l *lab) { l.Kill(1, 2) }, returning: []int{1, 2}},
+		"the second to crash": {returning: []int{1, 2}, leave: func(l *lab) {
+			l.Kill(2)
+			time.Sleep(5 * time.Second)
+			l.Kill(1)
+		}},
+		"writes need all three": {minInSync: 3, leave: func(l *lab) { l.Kill(1) }, returning: []int{1}},
+	} {
+		t.Run(name, func(t *testing.T) {
+			run(t, setup{partitions: 12}, func(t *testing.T, l *lab) {
+				settings := clusterkit.Settings{MinInSyncReplicas: cmp.Or(test.minInSync, 2)}
+				if err := l.Node(0).Admin().Configure(t.Context(), settings); err != nil {
+					t.Fatal(err)
+				}
+				l.fill("before")
+				time.Sleep(time.Second)
+				dump, volume := l.databases[1].dump(), t.TempDir()
+				if err := os.CopyFS(volume, os.DirFS(l.DataDir(1))); err != nil {
+					t.Fatal(err)
+				}
+				l.fill("after")
+				time.Sleep(time.Second)
+				l.fill("last")
+				test.leave(l)
+				time.Sleep(20 * time.Second)
+				l.databases[1].restore(dump)
+				err := errors.Join(os.RemoveAll(l.DataDir(1)), os.CopyFS(l.DataDir(1), os.DirFS(volume)))
+				if err != nil {
+					t.Fatal(err)
+				}
+				for _, i := range test.returning {
+					l.start(i)
+					time.Sleep(40 * time.Second) // The leader balances the roles.
+				}
 			})
 		})
 	}

@@ -68,10 +68,10 @@ type Backend interface {
 // that emptying or restoring the data also affects the string. Implement it for any database that outlives the process.
 //
 // The bookmark shows that the database is still the one that the node has written to. So a node that restarts
-// fetches only the changes that it has missed, and writes need not wait for a copy after a power failure. And if
-// someone empties the database or restores an old dump, the node notices that, serves nothing from it, and copies its
-// partitions again. Without a bookmark, each restart copies everything, and you must call ClusterKit.ReportDataLoss
-// yourself.
+// fetches only the changes that it has missed, and after a power failure writes wait for no copy, unless the program
+// has other replicated data too. And if someone empties the database or restores an old dump, the node notices that,
+// serves nothing from it, and copies its partitions again. Without a bookmark, each restart copies everything, and you
+// must call ClusterKit.ReportDataLoss yourself.
 //
 // The store reads the bookmark before the node joins, and Start fails if it cannot. It then reads it twice a second,
 // and reports clusterkit.ImpairmentStoreDown while that fails. To keep reads from seeing a database that was emptied
@@ -127,7 +127,10 @@ type Store struct {
 	// predecessor is the last registered process whose writes the bookmark has vouched for at the start, or 0.
 	predecessor uint64
 	reads       readChecks
-	counters    counters
+	witness     witness
+	// witnessed is closed once the node has asked its witnesses, or needs none.
+	witnessed chan struct{}
+	counters  counters
 	// applyTimes has the durations of the last two batches of the queue.
 	applyTimes [2]atomic.Int64
 
@@ -170,6 +173,8 @@ func New(node *clusterkit.ClusterKit, backend Backend, options Options) (*Store,
 		changed:    make(chan struct{}, 1),
 		failed:     make(chan struct{}, 1),
 		reads:      readChecks{requested: make(chan struct{}, 1)},
+		witness:    witness{heard: make(map[string]stamp)},
+		witnessed:  make(chan struct{}),
 		partitions: make(map[int]*partition),
 		history:    history{maxBytes: cmp.Or(options.HistoryBytes, defaultHistoryBytes)},
 	}
@@ -223,8 +228,8 @@ func (s *Store) Write(ctx context.Context, key string, change []byte) error {
 // No other write of the key runs between the two, so an increment is never lost. But one that is repeated after
 // ErrUnknown can count twice, so store an ID of the request with the result, as docs/own-storage.md shows.
 //
-// With a [Bookmarker], Update also reads the bookmark, and returns ErrUnavailable if the database has been emptied.
-// Concurrent updates share that read.
+// With a [Bookmarker], Update also reads the bookmark, and replicates nothing if the database has been emptied or that
+// read fails. Concurrent updates share the read.
 //
 // If decide returns an error, Update writes nothing, and returns that error. The context of decide ends with ctx, or
 // when the node loses the partition. Decide must not write the same key itself.
@@ -236,13 +241,9 @@ func (s *Store) Update(
 	}
 	return s.write(ctx, key, false, func(ctx context.Context, token ownership.Token) ([]byte, error) {
 		data, err := decide(ctx, token.Partition)
-		if err != nil {
-			return nil, err
-		}
-		if err := checkSize(key, data); err != nil {
-			return nil, err
-		}
-		return bytes.Clone(data), s.confirmRead(ctx)
+		// If this finds a loss, the node loses the partition. That also replaces an error such as "no such account".
+		unconfirmed := s.confirmRead(ctx)
+		return bytes.Clone(data), cmp.Or(err, checkSize(key, data), unconfirmed)
 	})
 }
 

@@ -24,12 +24,13 @@ SELECT format('the constraint %I of %s spans keys: drop it, and keep related dat
 UNION ALL
 SELECT format('each database generates its own values for the column %I: '
 		'give it a constant default or none, and put the value into the change', attname)
-	FROM pg_attribute LEFT JOIN pg_attrdef ON (adrelid, adnum) = (attrelid, attnum)
+	FROM pg_attribute JOIN pg_type ON pg_type.oid = atttypid -- A domain can have a default too.
+		LEFT JOIN pg_attrdef ON (adrelid, adnum) = (attrelid, attnum)
 	WHERE attrelid = 'kv'::regclass AND NOT attisdropped AND attgenerated = ''
-		AND (attidentity <> '' OR pg_get_expr(adbin, adrelid) !~ $1)`
+		AND (attidentity <> '' OR coalesce(pg_get_expr(adbin, adrelid), typdefault) !~ $1)`
 
-// constantPattern matches a constant as PostgreSQL prints it, such as 'Paris'::text or 1.5.
-const constantPattern = `^(('([^']|'')*'|NULL)(::[^']+)?|[0-9.]+|true|false)$`
+// constantPattern matches a constant as PostgreSQL prints it, such as 'Paris'::text, 1.5 or (0)::bigint.
+const constantPattern = `^(('([^']|'')*'|NULL|\([0-9.]+\)|ARRAY\[\])(::[^']+)?|[0-9.]+|true|false)$`
 
 // checkSchema refuses a table with constraints or generated values that span keys.
 func (d *database) checkSchema(ctx context.Context) error {

@@ -143,8 +143,10 @@ func TestSchema_MustNotSpanKeys(t *testing.T) {
 		"ALTER TABLE kv ADD c uuid DEFAULT gen_random_uuid()":                       generates,
 		"ALTER TABLE kv ADD c timestamptz DEFAULT CURRENT_TIMESTAMP":                generates,
 		"ALTER TABLE kv ADD c text DEFAULT 'at ' || now()":                          generates,
+		"CREATE DOMAIN d AS date DEFAULT now(); ALTER TABLE kv ADD c d":             generates,
 
 		// These are accepted.
+		"ALTER TABLE kv ADD a bigint DEFAULT 0::bigint, ADD b text[] DEFAULT ARRAY[]::text[]":       "",
 		"CREATE INDEX ON kv (value); CREATE UNIQUE INDEX ON kv (value, key)":                        "",
 		"CREATE TABLE t (id serial PRIMARY KEY)":                                                    "",
 		"ALTER TABLE kv ADD c serial UNIQUE; ALTER TABLE kv DROP c":                                 "",

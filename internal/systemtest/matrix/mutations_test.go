@@ -19,8 +19,8 @@ type mutation struct {
 	edits  []edit
 	// cell must then fail, with an output that matches the regular expression symptom.
 	cell, symptom string
-	// storeTest takes the place of cell for a defect that needs exact timing. It names a test of package store.
-	storeTest string
+	// test takes the place of cell for a defect that needs exact timing. It has the form "directory.TestName".
+	test string
 }
 
 // edit replaces the only occurrence of correct in a file of the module.
@@ -30,6 +30,8 @@ const (
 	lostWrites = `acknowledged writes are lost although a node had them`
 	// staleReplica is the symptom of a replica that lacks a write, whether or not it has become the primary.
 	staleReplica = `(lacks the acknowledged key|` + lostWrites + `)`
+	// anyFailure is the symptom in a test that checks only one rule. A build that fails does not have it.
+	anyFailure = "--- FAIL"
 	// unequalReplicas and wrongValue are symptoms in the tests of package store.
 	unequalReplicas = "still waiting until the replicas are equal"
 	wrongValue      = `has ".*" for .* in partition-\d+, want`
@@ -337,86 +339,153 @@ var mutations = []mutation{
 		cell: "durable-backend/restored-disk/3-nodes", symptom: staleReplica,
 	},
 	{
-		defect:    "a failed send leads to no comparison",
-		edits:     []edit{{"store/link.go", "ls.failures.Add(1)", ""}},
-		storeTest: "TestRepair_BringsAFailedWriteToAllReplicas", symptom: unequalReplicas,
+		defect: "a failed send leads to no comparison",
+		edits:  []edit{{"store/link.go", "ls.failures.Add(1)", ""}},
+		test:   "store.TestRepair_BringsAFailedWriteToAllReplicas", symptom: unequalReplicas,
 	},
 	{
-		defect:    "a new position leads to no comparison",
-		edits:     []edit{{"store/partition.go", "p.newSeries++", ""}},
-		storeTest: "TestRepeat_GivesUpForACopy", symptom: unequalReplicas,
+		defect: "a new position leads to no comparison",
+		edits:  []edit{{"store/partition.go", "p.newSeries++", ""}},
+		test:   "store.TestRepeat_GivesUpForACopy", symptom: unequalReplicas,
 	},
 	{
-		defect:    "a repair begins while the databases still fail",
-		edits:     []edit{{"store/repair.go", "Add(-quietPeriod)", "Add(0)"}},
-		storeTest: "TestRepair_WaitsForTheEndOfTheFault", symptom: "a follower is out",
+		defect: "a repair begins while the databases still fail",
+		edits:  []edit{{"store/repair.go", "Add(-quietPeriod)", "Add(0)"}},
+		test:   "store.TestRepair_WaitsForTheEndOfTheFault", symptom: "a follower is out",
 	},
 	{
-		defect:    "a repair counts on a follower that has not responded",
-		edits:     []edit{{"store/repair.go", "working <= t.Min", "working < t.Min"}},
-		storeTest: "TestFollowerToRepair", symptom: "the other may not work",
+		defect: "a repair counts on a follower that has not responded",
+		edits:  []edit{{"store/repair.go", "working <= t.Min", "working < t.Min"}},
+		test:   "store.TestFollowerToRepair", symptom: "the other may not work",
 	},
 	{
-		defect:    "a failed change is not repeated",
-		edits:     []edit{{"store/lifecycle.go", "a.goroutines.Go(a.repeatFailedChanges)", ""}},
-		storeTest: "TestRepair_BringsAFailedWriteToAllReplicas", symptom: unequalReplicas,
+		defect: "a failed change is not repeated",
+		edits:  []edit{{"store/lifecycle.go", "a.goroutines.Go(a.repeatFailedChanges)", ""}},
+		test:   "store.TestRepair_BringsAFailedWriteToAllReplicas", symptom: unequalReplicas,
 	},
 	{
-		defect:    "a repeat overwrites a later write",
-		edits:     []edit{{"store/repeat.go", "p.failed[f.Key] != f ||", "p == nil ||"}},
-		storeTest: "TestRepeat_NeverOverwritesALaterWrite", symptom: wrongValue,
+		defect: "a repeat overwrites a later write",
+		edits:  []edit{{"store/repeat.go", "p.failed[f.Key] != f ||", "p == nil ||"}},
+		test:   "store.TestRepeat_NeverOverwritesALaterWrite", symptom: wrongValue,
 	},
 	{
-		defect:    "a failed repeat blames its node",
-		edits:     []edit{{"store/apply.go", "if !c.write.isRepeat {", "if true {"}},
-		storeTest: "TestRepeat_OfAChangeThatAlwaysFailsBlamesNoNode",
-		symptom:   "(is suspended|has a new primary|have copied)",
+		defect:  "a failed repeat blames its node",
+		edits:   []edit{{"store/apply.go", "if !c.write.isRepeat {", "if true {"}},
+		test:    "store.TestRepeat_OfAChangeThatAlwaysFailsBlamesNoNode",
+		symptom: "(is suspended|has a new primary|have copied)",
 	},
 	{
-		defect:    "a copy hides a failed change",
-		edits:     []edit{{"store/learner.go", "p.progress.unsureIn = l.transition.Epoch", ""}},
-		storeTest: "TestCopy_WithAnUnnumberedChangeIsNotTakenForEqual", symptom: unequalReplicas,
+		defect: "a copy hides a failed change",
+		edits:  []edit{{"store/learner.go", "p.progress.unsureIn = l.transition.Epoch", ""}},
+		test:   "store.TestCopy_WithAnUnnumberedChangeIsNotTakenForEqual", symptom: unequalReplicas,
 	},
 	{
-		defect:    "a copy hides a change that is being applied",
-		edits:     []edit{{"store/transfer.go", "return !p.isBusy() ||", "return true ||"}},
-		storeTest: "TestCopy_WithAnUnnumberedChangeIsNotTakenForEqual", symptom: unequalReplicas,
+		defect: "a copy hides a change that is being applied",
+		edits:  []edit{{"store/transfer.go", "return !p.isBusy() ||", "return true ||"}},
+		test:   "store.TestCopy_WithAnUnnumberedChangeIsNotTakenForEqual", symptom: unequalReplicas,
 	},
 	{
-		defect:    "an update trusts an emptied database",
-		edits:     []edit{{"store/store.go", "s.confirmRead(ctx)", "nil"}},
-		storeTest: "TestUpdate_ReplicatesNothingFromAnEmptiedDatabase",
-		symptom:   "(the update has succeeded|" + wrongValue + ")",
+		defect:  "an update trusts an emptied database",
+		edits:   []edit{{"store/store.go", "s.confirmRead(ctx)", "error(nil)"}},
+		test:    "store.TestUpdate_ReplicatesNothingFromAnEmptiedDatabase",
+		symptom: "(the update returns|" + wrongValue + ")",
 	},
 	{
-		defect:    "a valid bookmark proves nothing after a crash",
-		edits:     []edit{{"internal/node/data_loss.go", "true, proof.Incarnation", "true, 0"}},
-		storeTest: "TestCrash_OfAllNodesRefusesNoWriteForACopy", symptom: "writes have failed for",
+		defect: "a valid bookmark proves nothing after a crash",
+		edits:  []edit{{"internal/node/data_loss.go", "true, proof.Incarnation", "true, 0"}},
+		test:   "store.TestCrash_OfAllNodesRefusesNoWriteForACopy", symptom: "writes have failed for",
 	},
 	{
-		defect:    "a crashed follower has no position",
-		edits:     []edit{{"store/partition.go", "have.unsureIn == 0 ||", "true ||"}},
-		storeTest: "TestReturn_CatchesUpOrCopies", symptom: "has copied 6 partitions, want 2",
+		defect: "a crashed follower has no position",
+		edits:  []edit{{"store/partition.go", "have.unsureIn == 0 ||", "true ||"}},
+		test:   "store.TestReturn_CatchesUpOrCopies", symptom: "has copied 6 partitions, want 2",
 	},
 	{
-		defect:    "a position survives Load",
-		edits:     []edit{{"store/partition.go", "s.bookmarks.erase(ctx, index)", "nil"}},
-		storeTest: "TestCrash_DuringLoadLeavesNoPosition", symptom: unequalReplicas,
+		defect: "a position survives Load",
+		edits:  []edit{{"store/partition.go", "s.bookmarks.erase(ctx, index)", "nil"}},
+		test:   "store.TestCrash_DuringLoadLeavesNoPosition", symptom: unequalReplicas,
 	},
 	{
-		defect:    "a position from before a crash is used in a later epoch",
-		edits:     []edit{{"store/position.go", "p.unsureIn != 0 && p.unsureIn != epoch", "false"}},
-		storeTest: "TestCatchUp_AlwaysEndsEqualToThePrimary", symptom: `seed \d+, step`,
+		defect: "a position from before a crash is used in a later epoch",
+		edits:  []edit{{"store/position.go", "p.unsureIn != 0 && p.unsureIn != epoch", "false"}},
+		test:   "store.TestCatchUp_AlwaysEndsEqualToThePrimary", symptom: `seed \d+, step`,
 	},
 	{
-		defect:    "a position survives a reported loss",
-		edits:     []edit{{"store/lifecycle.go", "state.Generation != s.generation", "false"}},
-		storeTest: "TestReturn_CatchesUpOrCopies", symptom: "has copied . partitions, want 6",
+		defect: "a position survives a reported loss",
+		edits:  []edit{{"store/lifecycle.go", "state.Generation != s.generation", "false"}},
+		test:   "store.TestReturn_CatchesUpOrCopies", symptom: "has copied . partitions, want 6",
 	},
 	{
-		defect:    "a node drops the rows of another cluster",
-		edits:     []edit{{"store/leftovers.go", "clusterTag(t.ClusterID) != formerCluster", "false"}},
-		storeTest: "TestReturn_WithoutDataDirDropsOnlyTheRowsOfItsOwnCluster", symptom: "has kept 0 partitions",
+		defect:  "an old volume passes for a crashed one, although a running node knows better",
+		edits:   []edit{{"store/witness.go", "isOld.Store(true)", ""}},
+		test:    "store.TestReturn_AnOldVolumeNeverWinsAgainstARunningNode",
+		symptom: "(" + unequalReplicas + "|" + wrongValue + ")",
+	},
+	{
+		defect: "health does not explain a rejected copy",
+		edits:  []edit{{"store/calls.go", "key.method == methodLoad ||", ""}},
+		test:   "store.TestHealth_ExplainsWhyAFollowerRejectsData", symptom: "health says",
+	},
+	{
+		defect: "a node drops the rows of another cluster",
+		edits:  []edit{{"store/leftovers.go", "clusterTag(t.ClusterID) != formerCluster", "false"}},
+		test:   "store.TestReturn_WithoutDataDirDropsOnlyTheRowsOfItsOwnCluster", symptom: "has kept 0 partitions",
+	},
+	{
+		defect: "a store serves during its restore",
+		edits:  []edit{{"store/restore.go", "if s.ownership.Topology().Restore.ReplacesStore() {", "if false {"}},
+		test:   "cmd/clusterkit.TestRestore_ServesNothingAfterACrashUntilItIsRepeated", symptom: anyFailure,
+	},
+	{
+		defect: "a restore lets the calls in flight continue",
+		edits:  []edit{{"store/restore.go", "RaisesTokens: true}", "RaisesTokens: false}"}},
+		test:   "cmd/clusterkit.TestRestore_EndsTheCallsThatBeganBeforeIt", symptom: anyFailure,
+	},
+	{
+		defect: "a restore keeps a position from during Load",
+		edits:  []edit{{"store/restore_partition.go", "p.progress = progress{} // A learner", "// A learner"}},
+		test:   "cmd/clusterkit.TestRestore_OvertakesACopyOfTheHalfLoadedPartition", symptom: anyFailure,
+	},
+	{
+		defect: "a restore leaves a follower its old data",
+		edits:  []edit{{"store/restore_partition.go", "r.Session <= loadedAt || r.Readmitted", "false"}},
+		test:   "cmd/clusterkit.TestRestore_MakesEveryFollowerCopyAndSuspendsNone", symptom: anyFailure,
+	},
+	{
+		defect: "a backup takes the Save of a former primary",
+		edits:  []edit{{"store/export.go", "return check()\n}", "return nil\n}"}},
+		test:   "cmd/clusterkit.TestBackup_HasTheStoreWhateverHappensDuringSave", symptom: anyFailure,
+	},
+	{
+		defect: "a discarded restore lets a half-loaded store serve",
+		edits:  []edit{{"raftstore/fsm/restore_tables.go", "if restore.ReplacesStore() {", "if false {"}},
+		test:   "raftstore/fsm.TestRestore_OfAStoreEndsOnlyWhenItIsPublished", symptom: anyFailure,
+	},
+	{
+		defect: "CheckStore deletes no absent key",
+		edits: []edit{{
+			"clustertest/check_events.go", "{absent, first, first, second, absent, absent, first}",
+			"{first, second, absent}",
+		}},
+		test: "clustertest.TestCheckStore_FailsAChangeThatNeverSucceeds", symptom: anyFailure,
+	},
+	{
+		defect: "CheckStore overlooks a failed write that vanishes",
+		edits:  []edit{{"clustertest/check_failed.go", "case seen != nil && read", "case false && read"}},
+		test:   "clustertest.TestCheckStore_FailsReplicasThatDifferAfterAFailedWrite", symptom: anyFailure,
+	},
+	{
+		defect: "a node that has stopped without a quorum is suspended",
+		edits: []edit{{
+			"rebalance/suspensions.go", "n.State == topology.NodeDown || in.Leases[n.Process()].Renewing",
+			"true",
+		}},
+		test: "rebalance.TestSuspension_WaitsUntilASilentNodeRenewsItsLease", symptom: anyFailure,
+	},
+	{
+		defect: "each primary waits again for a blocked store",
+		edits:  []edit{{"hooks/ownership/followers.go", "\tf.cost = maxCost\n", ""}},
+		test:   "hooks/ownership.TestFollower_AWaitInVainCostsTheWholeAllowance", symptom: anyFailure,
 	},
 }
 
@@ -432,8 +501,8 @@ func TestMutations(t *testing.T) {
 				return
 			}
 			name, pattern, dir := m.cell, "^TestMatrix$/^"+m.cell+"$", "."
-			if m.storeTest != "" {
-				name, pattern, dir = m.storeTest, "^"+m.storeTest+"$", "../../../store"
+			if directory, test, ok := strings.Cut(m.test, "."); ok {
+				name, pattern, dir = test, "^"+test+"$", "../../../"+directory
 			}
 			output, err := exec.CommandContext(t.Context(), "go", "test", "-overlay", overlay, "-vet=off", "-failfast",
 				"-short", runs, "-run", pattern, dir).CombinedOutput()
