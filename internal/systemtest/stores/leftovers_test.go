@@ -2,7 +2,9 @@ package stores
 
 import (
 	"context"
+	"errors"
 	"fmt"
+	"os"
 	"slices"
 	"testing"
 	"time"
@@ -41,6 +43,34 @@ func TestLeftovers_NodeKeepsNoRowsOfAnAssignmentThatItHasMissed(t *testing.T) {
 			w.t.Fatalf("the drain has not canceled the move: %v", err)
 		}
 		w.Heal()
+		w.checkConvergence()
+	})
+}
+
+// A node with a new DataDir replays the Raft log, and so may split data that it has split before.
+func TestLeftovers_NodeWithNewDataDirDropsBothHalvesOfASplit(t *testing.T) {
+	run(t, settings{nodes: 5, partitions: 4, applyTime: time.Millisecond}, func(w *world) {
+		const lost = 3
+		admin := w.Node(0).Admin()
+		load := w.startWriters("key-", 10*time.Millisecond)
+		time.Sleep(time.Second)
+		load.stop()
+		for range 50 { // These entries keep the split out of the first batch of the replay.
+			err := errors.Join(admin.PauseRebalancing(w.t.Context(), 0, ""), admin.ResumeRebalancing(w.t.Context()))
+			if err != nil {
+				w.t.Fatal(err)
+			}
+		}
+		if err := admin.SplitPartitions(w.t.Context(), 8); err != nil {
+			w.t.Fatal(err)
+		}
+		w.WaitHealthy()
+		w.kill(lost)
+		if err := os.RemoveAll(w.DataDir(lost)); err != nil {
+			w.t.Fatal(err)
+		}
+		w.Delay(0, 10*time.Millisecond)
+		w.Restart(lost)
 		w.checkConvergence()
 	})
 }
