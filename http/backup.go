@@ -42,11 +42,17 @@ type BackupHeader struct {
 }
 
 // CheckBackupSource returns an error unless this node may export the chunk at cursor, which is "" for the first one.
-// It is topology.ErrInvalid on a node with ForwardOnly, and has the code no_leader if a backup would begin without a
-// quorum. Later chunks may wait for an election instead, so that a long backup survives it.
+// It is topology.ErrInvalid on a node that may lack a store, and has the code no_leader if a backup would begin without
+// a quorum. Later chunks may wait for an election instead, so that a long backup survives it.
 func (h *Handler) CheckBackupSource(cursor string) error {
 	if h.config.ForwardOnly { // Its program need not declare every store, so the backup could lack some.
 		return fmt.Errorf("%w: node %s has ForwardOnly: back up through a node that owns partitions",
+			topology.ErrInvalid, h.node.ID())
+	}
+	t := h.node.Topology()
+	self := t.Node(h.node.ID())
+	if self != nil && !self.HasOwnStore() && slices.ContainsFunc(t.Nodes, isActiveWithOwnStore) {
+		return fmt.Errorf("%w: node %s lacks the store that other nodes have: back up through one of those",
 			topology.ErrInvalid, h.node.ID())
 	}
 	if cursor == "" && !h.hasLease() {
@@ -54,6 +60,10 @@ func (h *Handler) CheckBackupSource(cursor string) error {
 			"back up through another node, or once the quorum is back", h.node.ID())
 	}
 	return nil
+}
+
+func isActiveWithOwnStore(n *topology.Node) bool {
+	return n.State == topology.NodeActive && n.HasOwnStore()
 }
 
 // BackupHeader returns the header for a chunk of a store that has just been read. It fails without a topology.

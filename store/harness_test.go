@@ -8,6 +8,8 @@ import (
 	"fmt"
 	"io"
 	"maps"
+	"net/http"
+	"net/http/httptest"
 	"os"
 	"path/filepath"
 	"slices"
@@ -412,6 +414,25 @@ func (l *lab) awaitProblem(node int, text string) {
 func (l *lab) isInSync(partition, node int) bool {
 	r := l.latest().Partitions[partition].Replica(fmt.Sprint("node-", node))
 	return r != nil && r.State == clusterkit.ReplicaInSync
+}
+
+func (l *lab) isLearner(partition, node int) bool {
+	return l.latest().Partitions[partition].Replica(fmt.Sprint("node-", node)).State == clusterkit.ReplicaLearner
+}
+
+// leader returns the Raft leader.
+func (l *lab) leader() int {
+	l.t.Helper()
+	response := httptest.NewRecorder()
+	request := httptest.NewRequest(http.MethodGet, "http://localhost/consensus/leader", nil)
+	l.Node(0).Handler().ServeHTTP(response, request)
+	var leader struct {
+		ID string `json:"leader_id"`
+	}
+	if err := json.Unmarshal(response.Body.Bytes(), &leader); err != nil || leader.ID == "" {
+		l.t.Fatalf("node-0 names no leader: %s", response.Body)
+	}
+	return indexOf(leader.ID)
 }
 
 func (l *lab) stop(nodes ...int) {

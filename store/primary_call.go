@@ -52,8 +52,8 @@ type primaryReply struct {
 	// Refusal is an error that another attempt would repeat, and Failure is any other.
 	Refusal, Failure string
 	State            storebackup.State
-	// HasChanges reports whether the primary's process has applied a change of any partition.
-	HasChanges bool
+	// IsUsed reports whether a replica on the primary's node is no longer that of a new partition.
+	IsUsed bool
 }
 
 // primaryCall is a call that the primary has accepted. Its owner must close conn.
@@ -141,7 +141,7 @@ func (s *Store) servePrimaryCall(ctx context.Context, conn net.Conn) error {
 	})
 
 	state, err := s.handlePrimaryRequest(ctx, &request)
-	reply := primaryReply{State: state, HasChanges: s.counters.changes.Load() > 0}
+	reply := primaryReply{State: state, IsUsed: s.isUsed()}
 	if errors.Is(err, topology.ErrConflict) {
 		reply.Refusal = err.Error()
 	} else if err != nil {

@@ -90,11 +90,11 @@ func (s *Store) serveRestore(w http.ResponseWriter, r *http.Request) error {
 // checkReplaceable returns an error if a restore could not end, or would replace a store in use without permission.
 // The four methods cannot tell whether a database is empty, so it goes by what the nodes know.
 func (s *Store) checkReplaceable(ctx context.Context, t *topology.Topology, in *storebackup.RestoreRequest) error {
-	hasChanges, err := s.askEachPrimary(ctx)
+	isUsed, err := s.askEachPrimary(ctx)
 	if err != nil {
 		return err
 	}
-	if !in.Overwrite && (hasChanges || in.ClusterID == t.ClusterID) {
+	if !in.Overwrite && (isUsed || in.ClusterID == t.ClusterID) {
 		return fsm.OutcomeConflict.Errorf("the store of this cluster has been in use: " +
 			"pass --overwrite to replace all its data, or restore only tables with --table")
 	}
@@ -109,8 +109,8 @@ func (s *Store) checkReplaceable(ctx context.Context, t *topology.Topology, in *
 }
 
 // askEachPrimary waits until each node with primary roles has this node's topology, and serves one of them.
-// It reports whether any of those processes has applied a change.
-func (s *Store) askEachPrimary(ctx context.Context) (hasChanges bool, err error) {
+// It reports whether the store has been used on any of them.
+func (s *Store) askEachPrimary(ctx context.Context) (isUsed bool, err error) {
 	isAsked := make(map[string]bool)
 	for _, p := range s.ownership.Topology().Partitions {
 		if p.Primary != "" && isAsked[p.Primary] {
@@ -121,9 +121,21 @@ func (s *Store) askEachPrimary(ctx context.Context) (hasChanges bool, err error)
 		if err != nil {
 			return false, err
 		}
-		hasChanges = hasChanges || reply.HasChanges
+		isUsed = isUsed || reply.IsUsed
 	}
-	return hasChanges, nil
+	return isUsed, nil
+}
+
+// isUsed reports whether a replica has left the position of a new partition, by a write, a restore or a crash.
+func (s *Store) isUsed() bool {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	for _, p := range s.partitions {
+		if p.progress.newest != (position{}) {
+			return true
+		}
+	}
+	return false
 }
 
 // finishRestore removes the mark, unless the tables have.

@@ -63,7 +63,8 @@ func (s *Store) continueRestore(ctx context.Context, request *primaryRequest) (s
 		return state != seen || err != nil
 	})
 	if err != nil && s.checkPrimary(in.promotion) == nil {
-		return "", fsm.OutcomeConflict.Errorf("%s cannot load partition-%d: %s",
+		return "", fsm.OutcomeConflict.Errorf("%s cannot load partition-%d: %s; repair its database or stop that "+
+			"node, and run the command again, or restore another backup",
 			s.host.ID(), request.Partition, failures.PrintableError(err.Error()))
 	} else if err != nil {
 		return "", errNoLongerPrimary

@@ -6,7 +6,10 @@ import (
 	"errors"
 	"fmt"
 	"os"
+	"slices"
 	"strings"
+	"sync"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -334,6 +337,47 @@ func TestBookmark_KeepsAnEmptiedPrimaryFromBeingCopied(t *testing.T) {
 		})
 		l.killAndForget(learner)
 		l.start(learner)
+	})
+}
+
+func TestBookmark_KeepsAPrimaryFromBeingCopiedUntilItsLossIsCommitted(t *testing.T) {
+	run(t, setup{}, func(t *testing.T, l *lab) {
+		l.fill("key")
+		leader := l.leader()
+		p := l.latest().Partitions[slices.IndexFunc(l.latest().Partitions, func(p *clusterkit.Partition) bool {
+			return indexOf(p.Primary) != leader
+		})]
+		primary := indexOf(p.Primary)
+		learner := 3 - primary - leader
+
+		// The learner misses a write, cannot catch up, and is about to ask for a copy.
+		var hasFailed atomic.Int64
+		isDue, proceed := make(chan struct{}), make(chan struct{})
+		var once sync.Once
+		l.databases[learner].setInterceptor(func(_ context.Context, method string, index int, _ []store.Change) error {
+			switch {
+			case method == "Apply":
+				hasFailed.Add(1)
+				return errBroken
+			case method == "Bookmark" && hasFailed.Load() >= 2 && l.isLearner(p.Index, learner):
+				once.Do(func() { close(isDue) })
+				<-proceed
+			case method == "Load" && index == p.Index && l.latest().Partitions[index].Epoch == p.Epoch:
+				t.Error("the learner loads the output of the emptied database")
+			}
+			return nil
+		})
+		l.mustWrite(l.keyIn(p.Index, "missed"), "value")
+		<-isDue
+
+		// The primary notices its loss and chooses a new bookmark, but cannot tell the leader.
+		l.Cut(primary, leader)
+		l.databases[primary].restore(contents{})
+		_ = l.increment(t.Context(), primary, l.keyIn(p.Index, "counter"))
+		close(proceed)
+		time.Sleep(100 * time.Millisecond)
+		l.databases[learner].repair()
+		l.Heal()
 	})
 }
 

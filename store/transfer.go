@@ -131,10 +131,8 @@ func (s *Store) writeCopy(
 		}
 	}
 
-	s.lockPartition(index)
-	isLost := generation != s.generation
-	s.mu.Unlock()
-	if isLost {
+	// A loss from before the request counts too, until the cluster knows of it and has ended the epoch.
+	if generation != s.ownership.StoreGeneration() || !s.isRegisteredIn(s.ownership.Topology()) {
 		return result, errLostDuringCopy
 	}
 	return result, s.checkPrimary(request)

@@ -73,6 +73,17 @@ func TestBackup_HasTheStoreWhateverHappensDuringSave(t *testing.T) {
 	}
 }
 
+func TestBackup_IsRefusedByANodeThatLacksTheStore(t *testing.T) {
+	inParallelBubble(t, func(t *testing.T) {
+		s := newShop(t, shopConfig{nodes: 3, canary: "node-3"})
+		mustSucceed(t, s.Start(3))
+		s.mustBackup()
+		s.entry.Store(3)
+		_, err := s.backup()
+		wantContains(t, "backup", fmt.Sprint(err), "node-3 lacks the store")
+	})
+}
+
 func TestBackup_FailsIfTheStoreIsSplitOrRestored(t *testing.T) {
 	t.Parallel()
 	for want, event := range map[string]func(s *shop, earlier string){

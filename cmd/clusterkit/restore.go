@@ -46,8 +46,7 @@ func (*restoreCmd) Help() string {
 		"Without --table, it also replaces every partition of a store, through Load. That needs the backup's number " +
 		"of partitions and its hash. The store refuses all calls until its replicas have the data. After an " +
 		"interruption it does so until this or another backup has been restored, even with --discard. " +
-		"A store needs --overwrite in the cluster that made the backup, and if a running primary has applied a " +
-		"write. The command cannot see other data in it.\n\n" +
+		"A store needs --overwrite unless the cluster is new. The command cannot see imported rows.\n\n" +
 		"A restored key gets the TTL that it had left in the backup, or keeps its deadline with WallClockTTL. " +
 		"With --table, the fencing tokens do not rise above those of another cluster. Exit status 3 means that " +
 		"the command has skipped a state machine that is incomplete in the backup; see --partial."

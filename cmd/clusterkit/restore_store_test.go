@@ -307,6 +307,8 @@ func TestRestore_RefusesAStoreBeforeItChangesAnything(t *testing.T) {
 		source := newShop(t, shopConfig{nodes: 1})
 		file, used := source.mustBackup(), newShop(t, shopConfig{nodes: 3})
 		used.fill("newer-", 1, 0)
+		used.Restart(0, 1, 2) // No running process has applied the write.
+		used.WaitHealthy()
 		degraded := newShop(t, shopConfig{nodes: 3, minInSync: 3})
 		mustSucceed(t, degraded.Stop(2))
 		for s, want := range map[*shop]string{

@@ -131,6 +131,7 @@ type shopNode struct {
 type shopConfig struct {
 	nodes, partitions, minInSync int
 	hash                         string
+	canary                       string // the ID of a node that lacks the store
 	hasTable, lacksStore         bool
 }
 
@@ -164,7 +165,7 @@ func newShop(t *testing.T, config shopConfig) *shop {
 		if config.hasTable {
 			app.stock = replica.New[int](node, "stock", replica.Options{})
 		}
-		if !config.lacksStore {
+		if !config.lacksStore && node.GetMyNodeID() != config.canary {
 			var err error
 			app.store, err = store.New(node, &s.databases[shopIndex(node.GetMyNodeID())], store.Options{})
 			mustSucceed(t, err)

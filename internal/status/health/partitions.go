@@ -247,7 +247,7 @@ func unfinishedRestore(t *topology.Topology) []public.Problem {
 		return []public.Problem{{
 			Kind: public.ProblemUnfinishedRestore, Severity: public.SeverityCritical,
 			Message: "a restore is unfinished, so the store refuses all reads and writes",
-			Advice:  "if it was interrupted, run its command again, or restore another backup",
+			Advice:  "if it was interrupted, run its command again; stop a node whose database fails or hangs",
 		}}
 	}
 	return []public.Problem{{

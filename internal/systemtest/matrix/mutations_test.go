@@ -427,6 +427,12 @@ var mutations = []mutation{
 		test:   "store.TestHealth_ExplainsWhyAFollowerRejectsData", symptom: "health says",
 	},
 	{
+		defect:  "a primary that has not committed its loss serves an empty copy",
+		edits:   []edit{{"store/transfer.go", " || !s.isRegisteredIn(s.ownership.Topology())", ""}},
+		test:    "store.TestBookmark_KeepsAPrimaryFromBeingCopiedUntilItsLossIsCommitted",
+		symptom: "loads the output of the emptied database",
+	},
+	{
 		defect: "a node drops the rows of another cluster",
 		edits:  []edit{{"store/leftovers.go", "clusterTag(t.ClusterID) != formerCluster", "false"}},
 		test:   "store.TestReturn_WithoutDataDirDropsOnlyTheRowsOfItsOwnCluster", symptom: "has kept 0 partitions",
