@@ -108,6 +108,10 @@ func (s *Store) accept(m *message, r receipt) {
 		p.epoch, p.accepted = m.to.Epoch, m.to
 		p.queued++
 		s.queue = append(s.queue, queuedChange{entry: m.entry, partition: p, receipt: r})
+		if !p.hasRole {
+			p.strayVersion = m.version
+			wakeup.Signal(s.strayed)
+		}
 	}
 	held := p.backlog
 	s.mu.Unlock()

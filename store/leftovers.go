@@ -65,3 +65,40 @@ func (s *Store) dropLeftover(index int) (isDone bool) {
 	})
 	return isDone && err == nil
 }
+
+// dropStrays runs until the node stops. Suppose that the leader makes this node a learner, and takes that back before
+// the node has heard of it. The primary has sent it changes in between, but no transition follows that would drop them.
+func (s *Store) dropStrays() {
+	for wakeup.Wait(s.lifetime, s.strayed) && wakeup.Sleep(s.lifetime, probeInterval) {
+		for index := range s.ownership.Topology().Partitions {
+			hasStrays := s.lockPartition(index).strayVersion != 0
+			s.mu.Unlock()
+			if hasStrays && !s.dropStray(index) {
+				wakeup.Signal(s.strayed)
+			}
+		}
+	}
+}
+
+// dropStray drops a partition with stray changes if their assignment has ended. It returns false if it must try again.
+func (s *Store) dropStray(index int) (isDone bool) {
+	_ = s.exclusively(s.lifetime, index, func() error { // Health reports a failure of Drop.
+		p, t := s.lockPartition(index), s.ownership.Topology()
+		version := p.strayVersion
+		hasEnded := version != 0 && t.Version >= version && t.Partitions[index].Replica(s.host.ID()) == nil
+		if hasEnded {
+			p.droppedAt = t.Version
+		}
+		s.mu.Unlock()
+		if !hasEnded || s.dropPartition(s.lifetime, index) != nil {
+			return nil
+		}
+		s.mu.Lock()
+		defer s.mu.Unlock()
+		if isDone = p.strayVersion == version; isDone { // Otherwise the node has got another assignment.
+			p.strayVersion = 0
+		}
+		return nil
+	})
+	return isDone
+}

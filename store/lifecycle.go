@@ -157,6 +157,7 @@ func (a attachment) Run(ctx context.Context) error {
 	a.goroutines.Go(a.repeatFailedChanges)
 	a.goroutines.Go(a.repairFollowers)
 	a.goroutines.Go(a.askWitnesses)
+	a.goroutines.Go(a.dropStrays)
 	for _, serve := range a.servers {
 		a.goroutines.Go(serve)
 	}

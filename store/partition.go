@@ -18,6 +18,10 @@ type partition struct {
 	progress progress
 	// isAssumed is true until the first transition shows whether the partition is as new as progress assumes.
 	isAssumed bool
+	// hasRole is true from a transition to any role until the one to RoleNone.
+	hasRole bool
+	// strayVersion, if not 0, is the topology version of a change that has arrived without a role; see dropStrays.
+	strayVersion uint64
 	// failed has the node's own changes for which Apply has failed, by key. The backend may have stored them, and
 	// progress does not count them.
 	failed map[string]*failedChange
@@ -163,7 +167,7 @@ func (s *Store) onTransition(ctx context.Context, t clusterkit.Transition) error
 	if p.isAssumed && !isFirstReplica {
 		p.progress = progress{}
 	}
-	p.isAssumed = false
+	p.isAssumed, p.hasRole, p.strayVersion = false, t.After != clusterkit.RoleNone, 0
 	if t.After == clusterkit.RoleNone {
 		p.droppedAt = t.Version
 	}
@@ -259,7 +263,7 @@ func (s *Store) split(ctx context.Context, splitter Splitter, split clusterkit.S
 		if !inherited.isExact() || generation != s.generation {
 			inherited = progress{}
 		}
-		parent.progress, child.progress, child.isAssumed = inherited, inherited, false
+		parent.progress, child.progress, child.isAssumed = inherited, inherited, parent.isAssumed
 		return nil
 	})
 }

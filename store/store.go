@@ -137,6 +137,7 @@ type Store struct {
 	queued   chan struct{} // wakes the goroutine that applies the queue
 	changed  chan struct{} // wakes the goroutine that advances the bookmark
 	failed   chan struct{} // wakes the goroutine that repeats failed changes
+	strayed  chan struct{} // wakes the goroutine that drops stray changes
 	released wakeup.Set    // signals changes of the partitions to await
 
 	// mu also guards the fields of the partitions. It is never held during a call of the backend.
@@ -175,6 +176,7 @@ func New(node *clusterkit.ClusterKit, backend Backend, options Options) (*Store,
 		reads:      readChecks{requested: make(chan struct{}, 1)},
 		witness:    witness{heard: make(map[string]stamp)},
 		witnessed:  make(chan struct{}),
+		strayed:    make(chan struct{}, 1),
 		partitions: make(map[int]*partition),
 		history:    history{maxBytes: cmp.Or(options.HistoryBytes, defaultHistoryBytes)},
 	}

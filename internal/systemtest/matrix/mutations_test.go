@@ -433,6 +433,12 @@ var mutations = []mutation{
 		symptom: "loads the output of the emptied database",
 	},
 	{
+		defect:  "a node keeps the changes of an assignment that it has missed",
+		edits:   []edit{{"store/lifecycle.go", "a.goroutines.Go(a.dropStrays)", ""}},
+		test:    "internal/systemtest/stores.TestLeftovers_NodeKeepsNoRowsOfAnAssignmentThatItHasMissed",
+		symptom: anyFailure,
+	},
+	{
 		defect: "a node drops the rows of another cluster",
 		edits:  []edit{{"store/leftovers.go", "clusterTag(t.ClusterID) != formerCluster", "false"}},
 		test:   "store.TestReturn_WithoutDataDirDropsOnlyTheRowsOfItsOwnCluster", symptom: "has kept 0 partitions",
