@@ -21,7 +21,10 @@ import (
 //
 // The third node knows better, because each message and each reply has the sender's bookmark. So after a crash, a node
 // asks the other replicas for the last one that they have heard, before it becomes a primary. If that is ahead of its
-// database, it reports a loss of data. Witnesses remember only while they run.
+// database, it reports a loss of data.
+//
+// This catches the usual case, and proves nothing. A witness remembers only while it runs, may not respond in time, and
+// hears only from the nodes with which it exchanges changes.
 
 const (
 	stampBytes = 16
