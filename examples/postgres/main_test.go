@@ -3,6 +3,7 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -81,22 +82,29 @@ func TestPostgres_LosesNoWrite(t *testing.T) {
 	d.settle()
 
 	t.Log("Splitting every partition in two.")
-	must(t, d.Post(d.ctx, "/partitions/split", map[string]int{"count": 2 * partitions}))
-	must(t, d.Wait(d.ctx, "the split", func(v cluster.Views) bool {
-		return v.All(func(doc *api.Document) bool { return len(cluster.Holders(doc)) == 2*partitions })
+	// The followers still copy in turn after the crash, and the cluster refuses or aborts a split during a copy.
+	must(t, cluster.Poll(d.ctx, "the split", func() error {
+		if doc, err := d.Topology(d.ctx); err != nil || len(cluster.Holders(doc)) == 2*partitions {
+			return err
+		}
+		err := d.Post(d.ctx, "/partitions/split", map[string]int{"count": 2 * partitions})
+		return cmp.Or(err, errors.New("it has not ended"))
 	}))
 	d.settle()
 	d.verify()
 
 	t.Log("As a control, changing the rows in a way that the nodes cannot notice.")
-	for _, s := range d.servers {
-		s.exec("kv", "UPDATE kv SET value = 'wrong' WHERE key LIKE 'key-0-%'")
-	}
+	must(t, cluster.Poll(d.ctx, "lost writes in the tables", func() error { // A late copy can undo the change.
+		for _, s := range d.servers {
+			s.exec("kv", "UPDATE kv SET value = 'wrong' WHERE key LIKE 'key-0-%'")
+		}
+		if err := d.compareTables(); !errors.Is(err, kvload.ErrLost) {
+			return cmp.Or(err, errors.New("the tables pass"))
+		}
+		return nil
+	}))
 	if err := d.load.VerifyAll(d.ctx); !errors.Is(err, kvload.ErrLost) {
 		t.Fatalf("got %v from the reads, want lost writes", err)
-	}
-	if err := d.compareTables(); !errors.Is(err, kvload.ErrLost) {
-		t.Fatalf("got %v from the tables, want lost writes", err)
 	}
 	t.Log("  The same checks now find lost writes, as they should.")
 }
