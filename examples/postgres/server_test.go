@@ -103,7 +103,8 @@ const pgBouncerOption = "default_query_exec_mode=cache_describe"
 func (s *server) startPgBouncer() string {
 	program, err := exec.LookPath("pgbouncer")
 	if err != nil {
-		s.t.Skip("pgbouncer is not in PATH")
+		// PgBouncer is a system package of its own, which a test cannot install, and the example does not need.
+		s.t.Skip(`pgbouncer is not in PATH: run "sudo apt-get install pgbouncer"`)
 	}
 	config := filepath.Join(s.dir, "pgbouncer.ini")
 	must(s.t, os.WriteFile(config, fmt.Appendf(nil, `[databases]
