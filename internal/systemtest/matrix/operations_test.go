@@ -34,6 +34,7 @@ var operations = []event{
 	{name: "replication-factor", shortSize: 3, play: changeReplicationFactor},
 	{name: "alter", shortSize: 2, needs: []requirement{tables}, play: alter},
 	{name: "drop", shortSize: 3, needs: []requirement{tablesOrMachines}, play: drop},
+	// Only the CLI can restore package store, so cmd/clusterkit/restore_store_test.go plays that, with its faults.
 	{name: "restore", shortSize: 3, needs: []requirement{tables}, play: restore},
 	{name: "restore-machine", shortSize: 3, needs: []requirement{machines}, play: restoreMachine},
 }
