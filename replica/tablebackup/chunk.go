@@ -102,6 +102,8 @@ type Snapshot struct {
 	Index uint64 `json:"index"`
 	// Version is a topology version. The snapshot reflects exactly the drops up to it.
 	Version uint64 `json:"version"`
+	// Clock is the partition's clock, from which Entry.Remaining counts.
+	Clock time.Duration `json:"clock,omitempty"`
 }
 
 // Part holds some keys of a snapshot, or some bytes of a state machine's archive.
@@ -116,7 +118,13 @@ type Part struct {
 	// Archive has the bytes from Offset on. It is empty while the node is still taking the snapshot.
 	Archive []byte `json:"archive,omitempty"`
 	Offset  uint64 `json:"offset,omitempty"`
+	// Commands has results of AppendCommand, which a restored machine applies after a complete Snapshot of an earlier
+	// part. It excludes the three fields above. No export has it. A part has at most MaxCommandBytes, or one command.
+	Commands []byte `json:"commands,omitempty"`
 }
+
+// MaxCommandBytes limits Part.Commands.
+const MaxCommandBytes = 256 << 10
 
 // Step is the purpose of a request of a restore. Each request may be repeated.
 type Step string

@@ -51,34 +51,52 @@ var errMalformedEntry = errors.New("an entry of a table is malformed")
 
 // Unpack calls visit for each entry in the result of a Packer. The keys and values point into packed.
 func Unpack(packed []byte, visit func(Entry)) error {
-	table := ""
-	for len(packed) > 0 {
-		var texts [3][]byte
-		var numbers [4]int64
-		for i := range texts {
-			text, size := protowire.ConsumeBytes(packed)
-			if size < 0 {
-				return errMalformedEntry
-			}
-			texts[i] = text
-			packed = packed[size:]
+	for u := (unpacker{rest: packed}); len(u.rest) > 0; {
+		entry := u.entry()
+		if u.isMalformed {
+			return errMalformedEntry
 		}
-		for i := range numbers {
-			number, size := protowire.ConsumeVarint(packed)
-			if size < 0 || number > math.MaxInt64 {
-				return errMalformedEntry
-			}
-			numbers[i] = int64(number)
-			packed = packed[size:]
-		}
-		if len(texts[0]) > 0 {
-			table = string(texts[0])
-		}
-		visit(Entry{
-			Table: table, Key: texts[1], Value: texts[2],
-			TTL: time.Duration(numbers[0]), Remaining: time.Duration(numbers[1]), Deadline: numbers[2],
-			InheritsTTL: numbers[3] != 0,
-		})
+		visit(entry)
 	}
 	return nil
+}
+
+// unpacker decodes the result of a Packer. Its results mean nothing once isMalformed is set.
+type unpacker struct {
+	rest        []byte
+	table       string
+	isMalformed bool
+}
+
+func (u *unpacker) entry() Entry {
+	if table := u.bytes(); len(table) > 0 {
+		u.table = string(table)
+	}
+	return Entry{
+		Table: u.table, Key: u.bytes(), Value: u.bytes(), TTL: u.duration(), Remaining: u.duration(),
+		Deadline: int64(u.duration()), InheritsTTL: u.duration() != 0,
+	}
+}
+
+func (u *unpacker) bytes() []byte {
+	text, size := protowire.ConsumeBytes(u.rest)
+	u.skip(size)
+	return text
+}
+
+func (u *unpacker) uint(limit uint64) uint64 {
+	number, size := protowire.ConsumeVarint(u.rest)
+	u.skip(size)
+	u.isMalformed = u.isMalformed || number > limit
+	return number
+}
+
+func (u *unpacker) duration() time.Duration {
+	return time.Duration(u.uint(math.MaxInt64)) //#nosec G115 -- limited
+}
+
+// skip takes the size that a function of protowire has returned, which is negative after an error.
+func (u *unpacker) skip(size int) {
+	u.isMalformed = u.isMalformed || size < 0
+	u.rest = u.rest[max(size, 0):]
 }
