@@ -2,14 +2,25 @@ package tablebackup
 
 import (
 	"cmp"
+	"errors"
 	"fmt"
 	"slices"
 )
 
 // archive describes the complete snapshot of a state machine in one partition.
 type archive struct {
+	// id is Snapshot.ID.
+	id               uint64
 	partition, count int
 	bytes            int64
+}
+
+// replay describes the commands that follow an archive.
+type replay struct {
+	snapshot Snapshot
+	// last is the index of the last command, or that of the snapshot.
+	last            uint64
+	commands, bytes int64
 }
 
 // addPiece is addPart for a state machine.
@@ -25,16 +36,66 @@ func (s *Summary) addPiece(part Part) error {
 	if part.Last {
 		s.complete[snapshot.ID] = true
 		s.archives[snapshot.Machine] = append(s.archives[snapshot.Machine],
-			archive{partition: snapshot.Partition, count: snapshot.Count, bytes: s.pendingBytes})
+			archive{id: snapshot.ID, partition: snapshot.Partition, count: snapshot.Count, bytes: s.pendingBytes})
+		s.replays[snapshot.ID] = &replay{snapshot: snapshot, last: snapshot.Index}
 	}
 	return nil
 }
 
+// addCommands is addPart for a part with commands.
+func (s *Summary) addCommands(part Part) error {
+	named := part.Snapshot
+	r := s.replays[named.ID]
+	if r == nil || r.snapshot.Machine != named.Machine ||
+		r.snapshot.Partition != named.Partition || r.snapshot.Count != named.Count {
+		return fmt.Errorf("the commands of state machine %q in partition %d follow no complete snapshot: "+
+			"restore another copy", named.Machine.Name, named.Partition)
+	}
+	err := part.CheckCommands(r.last, func(index uint64, stored []byte) error {
+		r.last = index
+		r.commands++
+		r.bytes += int64(len(stored))
+		return nil
+	})
+	if err != nil {
+		return fmt.Errorf("state machine %q in partition %d: %w: restore another copy",
+			named.Machine.Name, named.Partition, err)
+	}
+	return nil
+}
+
+// CheckCommands returns an error unless the part has only commands, keeps to MaxCommandBytes, and has indexes that rise
+// above after. It calls check for each command, until that returns an error. The stored forms point into the part.
+func (p *Part) CheckCommands(after uint64, check func(index uint64, stored []byte) error) error {
+	if len(p.Entries) > 0 || len(p.Archive) > 0 || p.Offset != 0 {
+		return errors.New("a part has both commands and other data")
+	}
+	var fault error
+	count := 0
+	err := UnpackCommands(p.Commands, func(index uint64, stored []byte) {
+		count++
+		switch {
+		case fault != nil:
+		case index <= after:
+			fault = fmt.Errorf("command %d does not follow command %d", index, after)
+		case count > 1 && len(p.Commands) > MaxCommandBytes:
+			fault = fmt.Errorf("a part has %d bytes of commands, and the limit is %d", len(p.Commands), MaxCommandBytes)
+		default:
+			after = index
+			if err := check(index, stored); err != nil {
+				fault = fmt.Errorf("command %d: %w", index, err)
+			}
+		}
+	})
+	return cmp.Or(fault, err)
+}
+
 // summarize sets the size and the partitions of a state machine.
-func (t *TableSummary) summarize(archives []archive) {
+func (t *TableSummary) summarize(archives []archive, replays map[uint64]*replay) {
 	t.Size, t.Partitions = Size{}, 0
 	for _, a := range archives {
-		t.Bytes += a.bytes
+		t.Bytes += a.bytes + replays[a.id].bytes
+		t.Commands += replays[a.id].commands
 		t.Partitions = max(t.Partitions, a.count)
 		t.FirstPartitions = min(cmp.Or(t.FirstPartitions, a.count), a.count)
 	}

@@ -102,8 +102,8 @@ func (p *Plan) Begin() *Chunk {
 	}
 }
 
-// Convert returns the request that writes the selected keys and pieces of archives in an exported chunk, and their
-// number, which may be 0.
+// Convert returns the request that writes the selected keys, pieces of archives and parts with commands in an exported
+// chunk, and their number, which may be 0.
 func (p *Plan) Convert(exported *Chunk) (request *Chunk, items int64, err error) {
 	var packer Packer
 	var pieces []Part
@@ -111,7 +111,7 @@ func (p *Plan) Convert(exported *Chunk) (request *Chunk, items int64, err error)
 		if !p.summary.complete[part.Snapshot.ID] {
 			continue
 		}
-		if machine := part.Snapshot.Machine; len(part.Archive) > 0 {
+		if machine := part.Snapshot.Machine; len(part.Archive) > 0 || len(part.Commands) > 0 {
 			name, selected := p.newNames[machine.Name]
 			if selected && p.summary.tables[machine.Name].Created == machine.Created {
 				part.Snapshot.Machine = Machine{Name: name}

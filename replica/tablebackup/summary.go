@@ -20,14 +20,16 @@ func (s Size) plus(other Size) Size {
 
 // TableSummary is a table with the size that a restore writes. It includes keys that have expired since the backup.
 //
-// A state machine has no Keys, and its Bytes are those of its archives. Its Partitions are those of the source when the
-// last archive was made.
+// A state machine has no Keys, and its Bytes are those of its archives and its commands. Its Partitions are those of
+// the source when the last archive was made.
 type TableSummary struct {
 	topology.Table
 	Size
 	// FirstPartitions is the number of partitions when a machine's first archive was made. It is below Partitions if
 	// the source was split during the backup.
 	FirstPartitions int `json:"first_partitions,omitempty"`
+	// Commands is the number of commands and upgrades that a machine applies after its archives.
+	Commands int64 `json:"commands,omitempty"`
 }
 
 // Summary describes an export. Its memory does not depend on the number of keys. Call Add for all chunks in order,
@@ -43,6 +45,8 @@ type Summary struct {
 	tables   map[string]topology.Table
 	// archives has the complete snapshots of the state machines.
 	archives map[Machine][]archive
+	// replays has an element for each of those, by Snapshot.ID.
+	replays map[uint64]*replay
 	// droppedAt has the Raft index of each drop during the export.
 	droppedAt map[string]uint64
 	// complete has the IDs of the complete snapshots.
@@ -60,11 +64,12 @@ func NewSummary() *Summary {
 	return &Summary{
 		tables: make(map[string]topology.Table), droppedAt: make(map[string]uint64), complete: make(map[uint64]bool),
 		sizes: make(map[uint64]map[string]Size), pendingSizes: make(map[string]Size),
-		archives: make(map[Machine][]archive),
+		archives: make(map[Machine][]archive), replays: make(map[uint64]*replay),
 	}
 }
 
-// Add reads the next chunk. It returns an error if an entry is malformed, or an archive has a gap.
+// Add reads the next chunk. It returns an error if an entry is malformed, an archive has a gap, or commands
+// do not continue a complete archive.
 func (s *Summary) Add(chunk *Chunk) error {
 	s.revision = max(s.revision, chunk.Revision)
 	s.clock = max(s.clock, chunk.Clock)
@@ -87,6 +92,9 @@ func (s *Summary) Add(chunk *Chunk) error {
 }
 
 func (s *Summary) addPart(part Part) error {
+	if len(part.Commands) > 0 {
+		return s.addCommands(part)
+	}
 	if part.Snapshot.ID != s.pendingID {
 		s.pendingID, s.pendingBytes = part.Snapshot.ID, 0
 		clear(s.pendingSizes)
@@ -129,7 +137,7 @@ func (s *Summary) Tables() []TableSummary {
 			}
 		}
 		if table.Options.StateMachine {
-			table.summarize(s.archives[MachineOf(&table.Table)])
+			table.summarize(s.archives[MachineOf(&table.Table)], s.replays)
 		}
 		tables = append(tables, table)
 	}

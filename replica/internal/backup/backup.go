@@ -8,7 +8,8 @@
 // A restore writes the entries to hidden tables as ordinary writes, so the target may have any number of partitions.
 // It then publishes all of them in one commit. Package fsm describes the states of a restore.
 //
-// State machines take the same path, as archives in the place of entries; see machines.go.
+// State machines take the same path, as archives in the place of entries; see machines.go. A backup that
+// follows the cluster reads the logs of the partitions between two exports; see changes.go.
 package backup
 
 import (
@@ -45,6 +46,8 @@ type Host interface {
 
 // Machines is what a Manager needs from machine.Manager, which describes the methods.
 type Machines interface {
+	EmptyArchive(partitions int) []byte
+	CheckReplayed(hidden *topology.Table, stored []byte) error
 	LacksPrune(name string) bool
 	TryRestore(context.Context, *topology.Topology) (refusal string, err error)
 }
@@ -63,13 +66,30 @@ func NewManager(host Host, r *router.Router, machines Machines) *Manager {
 
 // Export returns the chunk at a cursor, and the next cursor. The first cursor and the one after the last chunk
 // are empty. A call may be repeated. The error is ErrInvalid if the cursor is malformed.
+//
+// The cursor of a tablebackup.Selection starts an export of some partitions. That of a tablebackup.ChangesRequest
+// returns a tablebackup.Changes, and no next cursor.
 func (m *Manager) Export(ctx context.Context, cursor string) (data json.RawMessage, next string, err error) {
-	ctx, cancel := context.WithTimeout(ctx, chunkTimeout)
-	defer cancel()
+	request, err := tablebackup.ParseChangesCursor(cursor)
+	if err != nil {
+		return nil, "", fmt.Errorf("%w: %w", tableerr.ErrInvalid, err)
+	}
+	if request != nil {
+		data, err = m.exportChanges(ctx, *request)
+		return data, "", err
+	}
 	w, err := parseCursor(cursor)
 	if err != nil {
 		return nil, "", err
 	}
+	return m.exportChunk(ctx, w)
+}
+
+// exportChunk continues a walk for one chunk, and returns that and the next cursor.
+func (m *Manager) exportChunk(ctx context.Context, w walk) (data json.RawMessage, next string, err error) {
+	ctx, cancel := context.WithTimeout(ctx, chunkTimeout)
+	defer cancel()
+	isFirst := w.FirstVersion == 0
 	chunk := tablebackup.Chunk{Format: tablebackup.Version}
 	started := time.Now()
 	for size := 0; size < chunkBytes && !w.done() && time.Since(started) < chunkFillTime; {
@@ -85,7 +105,7 @@ func (m *Manager) Export(ctx context.Context, cursor string) (data json.RawMessa
 			w.startNextMachine(m.host.Topology())
 		}
 	}
-	if cursor == "" || w.done() {
+	if isFirst || w.done() {
 		if chunk.Catalog, err = m.catalog(ctx, &w); err != nil {
 			return nil, "", err
 		}
@@ -101,6 +121,9 @@ func (m *Manager) catalog(ctx context.Context, w *walk) (*tablebackup.Catalog, e
 	}
 	t := m.host.Topology()
 	w.Version = t.Version
+	if err := w.checkSelection(len(t.Partitions)); err != nil {
+		return nil, err
+	}
 	catalog := &tablebackup.Catalog{Hash: t.Hash, Restoring: t.Restore.TableNames()}
 	for _, table := range t.Tables {
 		if table.RestoredAt > w.FirstVersion {

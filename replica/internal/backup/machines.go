@@ -24,6 +24,10 @@ import (
 // archive from its own log, and calls Prune to drop the other partition's keys.
 //
 // Two archives cannot be merged, so the number of partitions must be a multiple of that in the backup.
+//
+// A restore to a point in time also has the commands that followed each archive. It writes them into the same hidden
+// log, under their original indexes. After the publication, a replica applies them as it would after a restart. Only
+// the partition that has logged a command can apply it, so such a restore needs the same number of partitions.
 
 // maxTrialFailures is how often one request asks again if a node does not respond, or lacks a piece of an archive.
 const maxTrialFailures = 25
@@ -98,6 +102,10 @@ func checkLayout(t *topology.Topology, machine tablebackup.TableSummary, hash st
 	case hash != t.Hash:
 		return fmt.Errorf("the backup has placed the keys of state machine %q with the hash %q, and this cluster "+
 			"uses %q: restore into a cluster with the same hash, %s", machine.Name, hash, t.Hash, orSkip)
+	case machine.Commands > 0 && (count != machine.Partitions || count != machine.FirstPartitions):
+		return fmt.Errorf("state machine %q has %d partitions in the backup, and this cluster has %d: its commands "+
+			"cannot move to other partitions, so restore into a cluster with exactly %[2]d partitions, %[4]s",
+			machine.Name, machine.FirstPartitions, count, orSkip)
 	case machine.Partitions <= 0 || count%machine.Partitions != 0:
 		return fmt.Errorf("state machine %q has %d partitions in the backup, and this cluster has %d: its states "+
 			"cannot be merged, so restore into a cluster with %[2]d partitions or a multiple of that, %[4]s",
@@ -110,11 +118,12 @@ func checkLayout(t *topology.Topology, machine tablebackup.TableSummary, hash st
 	return nil
 }
 
-// writeArchives stores the pieces of archives among the parts in the hidden logs. It first checks all of them.
+// writeArchives stores the pieces of archives and the commands among the parts in the hidden logs. It first checks all
+// of them.
 func (m *Manager) writeArchives(ctx context.Context, restore *topology.Restore, parts []tablebackup.Part) error {
 	var pieces []tablebackup.Part
 	for _, part := range parts {
-		if len(part.Archive) == 0 {
+		if len(part.Archive) == 0 && len(part.Commands) == 0 {
 			continue
 		}
 		snapshot := part.Snapshot
@@ -127,6 +136,10 @@ func (m *Manager) writeArchives(ctx context.Context, restore *topology.Restore, 
 			return fmt.Errorf("%w: a piece of state machine %q is malformed: restore another copy",
 				tableerr.ErrInvalid, hidden.Name)
 		}
+		if err := m.checkCommands(restore, hidden, part); err != nil {
+			return fmt.Errorf("%w: state machine %q in %s: %w: restore another copy",
+				tableerr.ErrInvalid, hidden.Name, topology.PartitionID(snapshot.Partition), err)
+		}
 		pieces = append(pieces, part)
 	}
 	for _, piece := range pieces {
@@ -137,14 +150,46 @@ func (m *Manager) writeArchives(ctx context.Context, restore *topology.Restore, 
 	return nil
 }
 
-// writePiece stores a piece in each partition that starts from its archive.
+// checkCommands returns an error if a part has commands that the restored machine could not apply.
+func (m *Manager) checkCommands(restore *topology.Restore, hidden *topology.HiddenTable, part tablebackup.Part) error {
+	if len(part.Commands) == 0 {
+		return nil
+	}
+	if part.Snapshot.Count != hidden.Partitions {
+		return fmt.Errorf("the commands are for %d partitions, and the cluster has %d",
+			part.Snapshot.Count, hidden.Partitions)
+	}
+	err := part.CheckCommands(part.Snapshot.Index, func(index uint64, stored []byte) error {
+		if index >= restore.Revision { // A new command could get the same index, or a lower one.
+			return errors.New("its index is above the highest revision of the backup")
+		}
+		return m.machines.CheckReplayed(&hidden.Table, stored)
+	})
+	if err != nil {
+		return err
+	}
+	if invalid := m.newLogWrite(hidden, part).Validate(); invalid != nil {
+		return invalid
+	}
+	return nil
+}
+
+// newLogWrite returns the request that stores the piece of an archive in a part, or its commands.
+func (m *Manager) newLogWrite(hidden *topology.HiddenTable, part tablebackup.Part) *protocol.Request {
+	change := protocol.LogChange{Kind: protocol.LogBase, Index: part.Offset, Data: part.Archive}
+	if len(part.Commands) > 0 {
+		change = protocol.LogChange{Kind: protocol.LogReplay, Data: part.Commands}
+	}
+	return &protocol.Request{Op: protocol.OpWrite, Write: protocol.Write{
+		Scope: protocol.Key{Table: hidden.Storage}, Calls: []protocol.Call{{ID: m.router.NewCallID()}}, Log: change,
+	}}
+}
+
+// writePiece stores a part in each partition that starts from its archive.
 func (m *Manager) writePiece(ctx context.Context, hidden *topology.HiddenTable, piece tablebackup.Part) error {
 	for partition := piece.Snapshot.Partition; partition < hidden.Partitions; partition += piece.Snapshot.Count {
-		request := protocol.Request{Op: protocol.OpWrite, Write: protocol.Write{
-			Scope: protocol.Key{Table: hidden.Storage}, Calls: []protocol.Call{{ID: m.router.NewCallID()}},
-			Log: protocol.LogChange{Kind: protocol.LogBase, Index: piece.Offset, Data: piece.Archive},
-		}}
-		_, err := m.send(ctx, router.Shard{Partition: partition, Count: hidden.Partitions}, &request)
+		shard := router.Shard{Partition: partition, Count: hidden.Partitions}
+		_, err := m.send(ctx, shard, m.newLogWrite(hidden, piece))
 		if errors.Is(err, tableerr.ErrSplit) {
 			return fsm.OutcomeConflict.Errorf("the partitions were split during the restore of state machine %q: "+
 				"restore again", hidden.Name)

@@ -25,10 +25,12 @@ const maxLostSnapshots = 20
 type walk struct {
 	// Machine is the one that the current pass reads. It is zero in the first pass.
 	Machine tablebackup.Machine `json:"machine,omitzero"`
-	// Count is the number of partitions at the start of the pass, and Next is the first one that is still unread.
+	// Selection, unless it is nil, limits each pass to some partitions.
+	Selection *tablebackup.Selection `json:"selection,omitempty"`
+	// Count is the number of partitions at the start of the pass, and Next is how many of them the pass has begun.
 	Count int `json:"count"`
 	Next  int `json:"next"`
-	// Pending is a stack of the unread rest of partition Next-1. It has several elements only after a split.
+	// Pending is a stack of the unread rest of the current partition. It has several elements only after a split.
 	Pending []router.Shard `json:"pending"`
 	// Position is the progress in the last element of Pending.
 	Position protocol.Export `json:"position"`
@@ -45,14 +47,41 @@ func parseCursor(cursor string) (w walk, err error) {
 	if cursor == "" {
 		return w, nil
 	}
+	if w.Selection, err = tablebackup.ParseSelectionCursor(cursor); err != nil {
+		return w, fmt.Errorf("%w: %w", tableerr.ErrInvalid, err)
+	}
+	if w.Selection == nil {
+		if w, err = decodeWalk(cursor); err != nil {
+			return w, err
+		}
+	}
+	if w.Selection != nil && !isValidSelection(w.Selection) {
+		return w, fmt.Errorf("%w: the selection is malformed: list one or more partitions below its count, "+
+			"in ascending order", tableerr.ErrInvalid)
+	}
+	return w, nil
+}
+
+func isValidSelection(s *tablebackup.Selection) bool {
+	previous := -1
+	for _, partition := range s.Partitions {
+		if partition <= previous || partition >= s.Count {
+			return false
+		}
+		previous = partition
+	}
+	return len(s.Partitions) > 0
+}
+
+func decodeWalk(cursor string) (w walk, err error) {
 	encoded, err := base64.RawURLEncoding.DecodeString(cursor)
-	if err != nil || json.Unmarshal(encoded, &w) != nil || w.done() {
+	if err != nil || json.Unmarshal(encoded, &w) != nil || w.done() || w.Next < 0 || (w.Count <= 0 && w.Next > 0) {
 		return w, fmt.Errorf("%w: the cursor is malformed: pass the one from the previous chunk", tableerr.ErrInvalid)
 	}
 	return w, nil
 }
 
-// cursor is the inverse of parseCursor. It returns "" if the walk is done.
+// cursor is the inverse of decodeWalk. It returns "" if the walk is done.
 func (w *walk) cursor() string {
 	if w.done() {
 		return ""
@@ -61,7 +90,32 @@ func (w *walk) cursor() string {
 	return base64.RawURLEncoding.EncodeToString(encoded)
 }
 
-func (w *walk) done() bool { return w.Count > 0 && w.Next >= w.Count && len(w.Pending) == 0 }
+func (w *walk) done() bool { return w.Count > 0 && w.Next >= w.passLength() && len(w.Pending) == 0 }
+
+// passLength returns how many partitions the current pass reads.
+func (w *walk) passLength() int {
+	if w.Selection != nil {
+		return len(w.Selection.Partitions)
+	}
+	return w.Count
+}
+
+// nextPartition returns the first partition that the pass has not begun. There must be one.
+func (w *walk) nextPartition() int {
+	if w.Selection != nil {
+		return w.Selection.Partitions[w.Next]
+	}
+	return w.Next
+}
+
+// checkSelection returns topology.ErrConflict if the walk has a selection for another number of partitions.
+func (w *walk) checkSelection(count int) error {
+	if w.Selection == nil || w.Selection.Count == count {
+		return nil
+	}
+	return fmt.Errorf("%w: the selection is for %d partitions, and the cluster has %d: back up all partitions",
+		topology.ErrConflict, w.Selection.Count, count)
+}
 
 // addPart appends the next part to a chunk. The walk must not be done.
 func (w *walk) addPart(ctx context.Context, r *router.Router, chunk *tablebackup.Chunk) error {
@@ -113,11 +167,14 @@ func (w *walk) currentShard(ctx context.Context, r *router.Router) (router.Shard
 	if err != nil {
 		return router.Shard{}, err
 	}
+	if err := w.checkSelection(routes.PartitionCount()); err != nil {
+		return router.Shard{}, err
+	}
 	w.Version = routes.Version()
 	w.FirstVersion = cmp.Or(w.FirstVersion, w.Version)
 	w.Count = cmp.Or(w.Count, routes.PartitionCount())
 	if len(w.Pending) == 0 {
-		w.Pending = append(w.Pending, router.Shard{Partition: w.Next, Count: w.Count})
+		w.Pending = append(w.Pending, router.Shard{Partition: w.nextPartition(), Count: w.Count})
 		w.Next++
 	}
 	shard := w.Pending[len(w.Pending)-1]
@@ -144,7 +201,7 @@ func (w *walk) advance(shard router.Shard, page *protocol.Response) tablebackup.
 	part := tablebackup.Part{
 		Snapshot: tablebackup.Snapshot{
 			ID: page.LockID, Partition: shard.Partition, Count: shard.Count, Machine: w.Machine,
-			Index: page.ReadIndex, Version: page.TopologyVersion,
+			Index: page.ReadIndex, Version: page.TopologyVersion, Clock: page.Clock,
 		},
 		Repeats: w.Lost > 0, Last: len(page.Records) == 0, Entries: page.Result,
 	}

@@ -80,7 +80,8 @@ type Command struct {
 // IsProposed reports whether the element is a command of the application. The nodes append the others for themselves.
 func (c *Command) IsProposed() bool { return c.Kind == protocol.LogCommand }
 
-func decodeCommand(index uint64, b []byte) (Command, error) {
+// DecodeCommand returns the element with an index and a stored form. The error is wire.ErrMalformed.
+func DecodeCommand(index uint64, b []byte) (Command, error) {
 	d := wire.NewDecoder(b)
 	c := Command{Index: index, Partitions: d.Int(), Time: d.Duration(), Kind: protocol.LogChangeKind(d.Byte())}
 	c.Version, c.Key, c.Value = d.Int(), d.Bytes(), d.Rest()
@@ -146,6 +147,10 @@ func (l CommandLog) AddChange(entry *Builder, key string, change *protocol.LogCh
 		setFloor()
 	case protocol.LogBase:
 		entry.addBytes(ChangePut, l.key(sectionBase, change.Index), change.Data)
+	case protocol.LogReplay:
+		_ = change.Replayed(func(index uint64, stored []byte) { // The change is valid.
+			entry.addBytes(ChangePut, l.key(sectionCommands, index), stored)
+		})
 	}
 }
 
@@ -163,9 +168,12 @@ func (c Change) Command() (Command, bool) {
 	if c.Kind != ChangePut || suffix[0] != sectionCommands {
 		return Command{}, false
 	}
-	command, err := decodeCommand(binary.BigEndian.Uint64(suffix[1:]), c.value)
+	command, err := DecodeCommand(binary.BigEndian.Uint64(suffix[1:]), c.value)
 	return command, err == nil
 }
+
+// Stored returns the bytes that a ChangePut stores. They point into the entry.
+func (c Change) Stored() []byte { return c.value }
 
 // Floor returns the floor that a change of a CommandLog sets, or false.
 func (c Change) Floor() (Floor, bool) {
@@ -234,7 +242,7 @@ func (l CommandLog) ReadCommands(iterator kv.Iterator, after uint64, maxBytes in
 	size := 0
 	index, found := l.seek(iterator, sectionCommands, after+1)
 	for found && size < maxBytes {
-		command, err := decodeCommand(index, bytes.Clone(iterator.Value()))
+		command, err := DecodeCommand(index, bytes.Clone(iterator.Value()))
 		if err != nil {
 			return nil, false, err
 		}
@@ -279,7 +287,7 @@ func (l CommandLog) HasCommandAfter(iterator kv.Iterator, index uint64) (bool, e
 		if index, found = l.seek(iterator, sectionCommands, index+1); !found {
 			return false, nil
 		}
-		if command, err := decodeCommand(index, iterator.Value()); err != nil || command.IsProposed() {
+		if command, err := DecodeCommand(index, iterator.Value()); err != nil || command.IsProposed() {
 			return err == nil, err
 		}
 	}

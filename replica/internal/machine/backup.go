@@ -7,8 +7,11 @@ import (
 	"fmt"
 	"math"
 
+	"github.com/skshohagmiah/clusterkit/internal/topology"
 	"github.com/skshohagmiah/clusterkit/replica/internal/format"
 	"github.com/skshohagmiah/clusterkit/replica/internal/kv"
+	"github.com/skshohagmiah/clusterkit/replica/internal/machine/statedir"
+	"github.com/skshohagmiah/clusterkit/replica/internal/protocol"
 )
 
 // Backups
@@ -101,6 +104,27 @@ func (l *localLog) requireEndAt(index uint64) error {
 			`deploy the machine there, or remove it with "clusterkit table drop"`)
 	}
 	return err
+}
+
+// EmptyArchive returns the archive of any machine that has had no command, in a cluster with that many partitions.
+func (m *Manager) EmptyArchive(partitions int) []byte {
+	return statedir.EncodeHeader(statedir.Header{State: statedir.State{Partitions: partitions}})
+}
+
+// CheckReplayed returns an error unless a restore may store a command of a backup in the log of a hidden machine. The
+// replicas read the command only after the publication, when a fault would stop the machine.
+func (m *Manager) CheckReplayed(hidden *topology.Table, stored []byte) error {
+	command, err := format.DecodeCommand(0, stored)
+	switch {
+	case err != nil || (!command.IsProposed() && command.Kind != protocol.LogUpgrade):
+		return errors.New("it is malformed")
+	case command.Partitions != hidden.Partitions:
+		return fmt.Errorf("it is for %d partitions, and the cluster has %d", command.Partitions, hidden.Partitions)
+	case command.Version > hidden.Version:
+		return fmt.Errorf("it is for version %d, and the restored machine has version %d",
+			command.Version, hidden.Version)
+	}
+	return nil
 }
 
 // LacksPrune reports whether the program declares a state machine with that name which has no Prune method.

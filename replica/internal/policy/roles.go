@@ -40,7 +40,7 @@ func Denial(c *access.Client, request *protocol.Request) (denial string) {
 			return keyDenial(c, verb, key)
 		}
 	}
-	if request.Op == protocol.OpExport && !c.CanRead(access.Any, "") {
+	if request.Op.IsBackup() && !c.CanRead(access.Any, "") {
 		return c.Denial("make a backup, which reads all tables")
 	}
 	// The engine never leaves the prefix, whatever the start key or the position of a cursor is.
@@ -130,7 +130,8 @@ func keyDenial(c *access.Client, verb string, key protocol.Key) string {
 	return c.Denial(fmt.Sprintf("%s key %.100q of table %q", verb, key.Name, key.Table))
 }
 
-// Authorize applies Denial before a call sends its first request. key may be a prefix. The error is ErrDenied.
+// Authorize applies Denial before a call sends its first request. key may be a prefix, and a backup has none.
+// The error is ErrDenied.
 func Authorize(ctx context.Context, op protocol.Op, key protocol.Key) error {
 	c := access.FromContext(ctx)
 	if c == nil {
@@ -139,7 +140,7 @@ func Authorize(ctx context.Context, op protocol.Op, key protocol.Key) error {
 	request := protocol.Request{Op: op}
 	if op == protocol.OpScan {
 		request.Range = protocol.Range{Table: key.Table, Prefix: key.Name}
-	} else {
+	} else if !op.IsBackup() {
 		request.Keys = []protocol.Key{key}
 	}
 	if denial := Denial(c, &request); denial != "" {

@@ -60,6 +60,9 @@ func (r *Request) AppendTo(b []byte) []byte {
 		b = wire.AppendBytes(b, r.Export.From)
 		b = wire.AppendBytes(b, r.Export.Machine)
 		b = wire.AppendUint(b, r.Export.Offset)
+	case OpReadLog:
+		b = replog.AppendPosition(b, r.After)
+		b = replog.AppendPosition(b, r.Through)
 	case OpWrite:
 		b = r.Write.appendTo(b)
 	case OpMethod:
@@ -115,6 +118,9 @@ func (r *Request) Decode(b []byte) error {
 		}
 	case OpExport:
 		r.Export = Export{Snapshot: d.Uint(), From: d.Bytes(), Machine: d.Text(), Offset: d.Uint()}
+	case OpReadLog:
+		r.After = replog.DecodePosition(&d)
+		r.Through = replog.DecodePosition(&d)
 	case OpWrite:
 		r.Write.decode(&d)
 	case OpMethod:

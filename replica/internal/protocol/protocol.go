@@ -104,6 +104,14 @@ const (
 	OpQuery
 	// OpWatchQuery is OpQuery, but waits while the query has no answer.
 	OpWatchQuery
+	// OpReadLog reads one page of the applied entries that follow After, for all tables. It never waits for a change.
+	// Result has the changes in the form of tablebackup.LogPacker. The response also has Clock, and the Position at
+	// which to continue. More means that Position is not the end of the log. A Message says why no log describes the
+	// changes up to Position. The response is StatusCompacted if the replica's log starts later than After. It then
+	// has Clock too, and Position is the end of the log.
+	//
+	// With Through, the request may go to any replica, and the response has no Clock.
+	OpReadLog
 )
 
 // Key identifies a record.
@@ -147,6 +155,8 @@ type Request struct {
 	Write    Write
 	Method   Method
 	Export   Export
+	// Through, unless it is zero, is the Position of the primary's StatusCompacted. An OpReadLog ends there.
+	Through replog.Position
 	// NoWait makes OpWatchKey and OpChanges respond immediately, even if they have no records.
 	NoWait bool
 	// ValueLimit, unless it is 0, makes OpGet and OpGetStale respond with StatusTooLarge instead of a value
@@ -204,7 +214,7 @@ type Write struct {
 
 // Superseded returns how many of the first mutations a later one replaces. It is 0 unless the write combines
 // the changes that several calls make to one key. Those have no conditions, and none deletes an absent key.
-// They get consecutive revisions, which end with that of the write. Only OpChanges reports the superseded ones.
+// They get consecutive revisions, which end with that of the write. Only the log has the superseded ones.
 func (w *Write) Superseded() int {
 	if len(w.Mutations) < 2 || w.Mutations[0].Key != w.Mutations[1].Key {
 		return 0
@@ -311,6 +321,7 @@ type Mutation struct {
 type Response struct {
 	Status Status
 	// Message gives details if the status is not StatusOK, or says why an exported state machine differs.
+	// See also OpReadLog.
 	Message string
 	// TopologyVersion and Epoch are those that the responder has applied.
 	TopologyVersion, Epoch uint64

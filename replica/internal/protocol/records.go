@@ -34,5 +34,8 @@ func (r *Response) NextStart() string { return KeyAfter(r.Records[len(r.Records)
 // IsWatch reports whether the operation is a long poll for changes.
 func (op Op) IsWatch() bool { return op == OpWatchKey || op == OpChanges || op == OpWatchQuery }
 
+// IsBackup reports whether the operation reads all tables.
+func (op Op) IsBackup() bool { return op == OpExport || op == OpReadLog }
+
 // IsQuery reports whether the operation reads a state machine.
 func (op Op) IsQuery() bool { return op == OpQuery || op == OpWatchQuery }

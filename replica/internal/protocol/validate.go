@@ -86,7 +86,7 @@ func (r *Request) Validate() *Error {
 		}
 	}
 	switch r.Op {
-	case OpGet, OpGetStale, OpExport:
+	case OpGet, OpGetStale, OpExport, OpReadLog:
 		return nil
 	case OpGetForUpdate:
 		return r.validateGetForUpdate()

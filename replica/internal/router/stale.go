@@ -32,6 +32,21 @@ func (r *Router) freshPosition(part tableShard, maxAge time.Duration) (replog.Po
 	return fresh.position, time.Since(fresh.at) < maxAge
 }
 
+// SendToReplica makes one attempt to send a valid request that any replica may serve. The caller must check the status
+// of the response.
+func (r *Router) SendToReplica(
+	ctx context.Context, routes Routes, node string, target Shard,
+	request *protocol.Request, response *protocol.Response,
+) error {
+	timeout := staleReadTimeout
+	if deadline, ok := ctx.Deadline(); ok {
+		timeout = min(timeout, time.Until(deadline)/2) // The caller needs time to ask another node.
+	}
+	ctx, cancel := context.WithTimeout(ctx, timeout)
+	defer cancel()
+	return r.sendToNode(ctx, routes, node, target, request, response)
+}
+
 // SendStale sends an OpGet for one key to a replica that has every write that was acknowledged more than
 // maxAge ago. If it knows of none, it asks the primary, and learns from that what the replicas must have.
 func (r *Router) SendStale(
@@ -53,13 +68,7 @@ func (r *Router) SendStale(
 		}
 		stale := protocol.Request{Op: protocol.OpGetStale, Keys: request.Keys, After: after}
 		stale.ValueLimit = request.ValueLimit
-		timeout := staleReadTimeout
-		if deadline, ok := ctx.Deadline(); ok {
-			timeout = min(timeout, time.Until(deadline)/2)
-		}
-		staleCtx, cancel := context.WithTimeout(ctx, timeout)
-		err := r.sendToNode(staleCtx, routes, node, target, &stale, response)
-		cancel()
+		err := r.SendToReplica(ctx, routes, node, target, &stale, response)
 		if err == nil && response.Status == protocol.StatusOK {
 			return nil
 		}

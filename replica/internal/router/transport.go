@@ -44,6 +44,10 @@ func laneOf(request *protocol.Request) int {
 	switch request.Op {
 	case protocol.OpGetStale:
 		lane |= laneAnyReplica
+	case protocol.OpReadLog:
+		if request.Through.Index != 0 {
+			lane |= laneAnyReplica
+		}
 	case protocol.OpWatchKey, protocol.OpChanges, protocol.OpWatchQuery:
 		lane |= laneWatch
 	}

@@ -53,23 +53,49 @@ type tablePager struct {
 	*tablestate.Export
 	// header has the fields that all responses share.
 	header protocol.Response
+	names  tableNames
+}
+
+// tableNames translates names in storage. It is not safe for concurrent use.
+type tableNames struct {
 	// restored maps the storage name of each restored table to its name.
 	restored map[string]string
+	// lastStored and lastName save an allocation for each further key of a table.
+	lastStored, lastName string
+}
+
+func newTableNames(t *topology.Topology) tableNames {
+	names := tableNames{restored: make(map[string]string)}
+	for _, table := range t.Tables {
+		if table.Storage != "" {
+			names.restored[table.Storage] = table.Name
+		}
+	}
+	return names
+}
+
+// of returns the name by which the application knows a table, or false if the library owns the table.
+func (n *tableNames) of(stored []byte) (name string, ok bool) {
+	if n.lastStored != string(stored) {
+		n.lastStored = string(stored)
+		n.lastName = cmp.Or(n.restored[n.lastStored], n.lastStored)
+	}
+	return n.lastName, !isInternalTable(n.lastName)
+}
+
+// backupEntry returns a record as a backup has it.
+func backupEntry(table string, key []byte, r protocol.Record) tablebackup.Entry {
+	return tablebackup.Entry{
+		Table: table, Key: key, Value: r.Value,
+		TTL: r.TTL, InheritsTTL: r.InheritsTTL, Remaining: r.Remaining, Deadline: r.Deadline,
+	}
 }
 
 func (p *tablePager) readPage(_ context.Context, position protocol.Export) (protocol.Response, error) {
 	var packer tablebackup.Packer
-	var stored, table string
-	next, err := p.Read(position.From, exportPageBytes, func(tableName, key []byte, r protocol.Record) {
-		if stored != string(tableName) {
-			stored = string(tableName)
-			table = cmp.Or(p.restored[stored], stored)
-		}
-		if !isInternalTable(table) {
-			packer.Add(tablebackup.Entry{
-				Table: table, Key: key, Value: r.Value,
-				TTL: r.TTL, InheritsTTL: r.InheritsTTL, Remaining: r.Remaining, Deadline: r.Deadline,
-			})
+	next, err := p.Read(position.From, exportPageBytes, func(stored, key []byte, r protocol.Record) {
+		if table, ok := p.names.of(stored); ok {
+			packer.Add(backupEntry(table, key, r))
 		}
 	})
 	page := p.header
@@ -220,13 +246,8 @@ func (s *Service) openTables(ctx context.Context, request *protocol.Request) (pa
 		return nil, header
 	}
 	header.ReadIndex = index
-	snapshot := &tablePager{Export: before.Export, header: header, restored: make(map[string]string)}
-	for _, table := range t.Tables {
-		if table.Storage != "" {
-			snapshot.restored[table.Storage] = table.Name
-		}
-	}
-	return snapshot, protocol.Response{}
+	header.Clock = before.Export.Clock()
+	return &tablePager{Export: before.Export, header: header, names: newTableNames(t)}, protocol.Response{}
 }
 
 // submitExport passes an OpExport to the engine, and returns the complete operation.

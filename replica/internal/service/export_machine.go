@@ -65,8 +65,7 @@ func (s *Service) exportMachine(
 		refusal.Message = "the primary has changed while it took the snapshot"
 	case err != nil:
 		refusal.Status, refusal.Message = protocol.StatusConflict, err.Error()
-		empty := statedir.State{Partitions: request.PartitionCount}
-		refusal.Result = statedir.EncodeHeader(statedir.Header{State: empty})
+		refusal.Result = s.machines.EmptyArchive(request.PartitionCount)
 	case header.Status != protocol.StatusOK:
 		refusal.Message = header.Message
 	default:

@@ -78,6 +78,9 @@ func (in *incoming) respond() {
 		in.Response.Clock += in.table.ClockOffset
 		in.Response.RestoredAt = in.table.RestoredAt
 	}
+	if in.Tail != nil {
+		in.service.packTail(in.Tail, &in.Response)
+	}
 	in.finishMeasurement()
 	in.endSpan()
 	if in.remote == nil {

@@ -63,7 +63,7 @@ func classify(request *protocol.Request) (_ operation, table string) {
 		return operationWatch, table
 	case protocol.OpChanges:
 		return operationWatch, request.Range.Table
-	case protocol.OpScan, protocol.OpExport:
+	case protocol.OpScan, protocol.OpExport, protocol.OpReadLog:
 		return operationScan, request.Range.Table
 	case protocol.OpWrite:
 		return classifyWrite(&request.Write)

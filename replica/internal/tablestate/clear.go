@@ -186,7 +186,7 @@ func (o *overlay) removeTable(table string) {
 // operation then starts again after the next clear, or has failed because the primary cannot commit that entry.
 func (e *Evaluator) awaitClear(op *Operation) bool {
 	p := op.partition
-	exportsDropped := op.Request.Op == protocol.OpExport && p.Applied().ClearedDrop < e.drops.newest
+	exportsDropped := op.Request.Op.IsBackup() && p.Applied().ClearedDrop < e.drops.newest
 	if !exportsDropped && !e.drops.needsClear(&op.Request, p.Applied().ClearedDrop) {
 		return false
 	}

@@ -3,6 +3,7 @@ package tablestate
 import (
 	"bytes"
 	"errors"
+	"time"
 
 	"github.com/skshohagmiah/clusterkit/replica/internal/format"
 	"github.com/skshohagmiah/clusterkit/replica/internal/kv"
@@ -25,10 +26,7 @@ import (
 // startExport handles an OpExport.
 func (e *Evaluator) startExport(op *Operation) {
 	p := op.partition
-	// PrimaryOnly tables acknowledge writes before storage has them.
-	if !op.awaitedWrites && p.Applied().Index < p.primary.maxReleasedIndex {
-		op.awaitedWrites = true
-		e.await(op, operationRetrying, p.primary.maxReleasedIndex)
+	if e.awaitAcknowledged(op) {
 		return
 	}
 	if p.IsDamaged() || p.Repair().IsDiverged() {
@@ -39,6 +37,18 @@ func (e *Evaluator) startExport(op *Operation) {
 	op.Response.Revision = e.lastRevision(p.primary)
 	op.Response.Clock = p.primary.clock
 	e.complete(op)
+}
+
+// awaitAcknowledged reports whether storage lacks a write that was acknowledged before the operation, as one of a
+// PrimaryOnly table may be. The operation then starts again when storage has it.
+func (e *Evaluator) awaitAcknowledged(op *Operation) bool {
+	p := op.partition
+	if op.awaitedWrites || p.Applied().Index >= p.primary.maxReleasedIndex {
+		return false
+	}
+	op.awaitedWrites = true
+	e.await(op, operationRetrying, p.primary.maxReleasedIndex)
+	return true
 }
 
 // Export reads the records of all tables in one partition. It may be used concurrently with the engine, but by only
@@ -69,6 +79,9 @@ func (x *Export) Open(store kv.Reader) (index uint64, err error) {
 	x.now[format.PartitionClock] = max(x.now[format.PartitionClock], state.Clock)
 	return state.Index, nil
 }
+
+// Clock returns the partition's clock from which Read counts the remaining TTLs. It is valid after Open.
+func (x *Export) Clock() time.Duration { return x.now[format.PartitionClock] }
 
 // Read calls visit for the records that were not overdue, until it has passed maxBytes. The arguments are valid only
 // during the call. from is empty, or the result of any earlier call. The result is nil at the end, which an error of

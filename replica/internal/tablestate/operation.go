@@ -55,6 +55,8 @@ type Operation struct {
 	ProposedAt    time.Duration
 	// Export is the result of a successful OpExport.
 	Export *Export
+	// Tail is the result of an OpReadLog that has found entries. The driver completes Response with it.
+	Tail *Tail
 	// Context is for the driver's own use.
 	Context any
 
@@ -72,7 +74,7 @@ type Operation struct {
 	hasStarted bool
 	// waitIndex is the entry that the operation waits for.
 	waitIndex uint64
-	// awaitedWrites means that a scan or an export has waited for the writes that were acknowledged early.
+	// awaitedWrites means that a scan or a backup has waited for the writes that were acknowledged early.
 	awaitedWrites bool
 	// scanRestarts counts the lookups of a scan during which a record has appeared in the skipped range.
 	scanRestarts uint8
@@ -105,6 +107,10 @@ func (e *Evaluator) Submit(op *Operation) {
 	}
 	if request.Op == protocol.OpGetStale {
 		e.startStaleRead(op)
+		return
+	}
+	if request.Op == protocol.OpReadLog && request.Through != (replog.Position{}) {
+		e.readLogOfReplica(op)
 		return
 	}
 	if p.primary == nil {
@@ -176,6 +182,8 @@ func (e *Evaluator) start(op *Operation) {
 		e.startScan(op)
 	case protocol.OpExport:
 		e.startExport(op)
+	case protocol.OpReadLog:
+		e.readLogOfPrimary(op)
 	case protocol.OpChanges:
 		e.startChanges(op)
 	case protocol.OpWrite:

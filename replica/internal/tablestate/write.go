@@ -358,7 +358,8 @@ func (v *evaluation) checkSpace() bool {
 func (v *evaluation) addsData() bool {
 	if v.write.ChangesLog() {
 		change := &v.write.Log
-		return change.Kind == protocol.LogBase || (change.Kind == protocol.LogCommand && !change.FreesSpace)
+		isRestore := change.Kind == protocol.LogBase || change.Kind == protocol.LogReplay
+		return isRestore || (change.Kind == protocol.LogCommand && !change.FreesSpace)
 	}
 	deletes := false
 	for i := range v.write.Mutations {
