@@ -9,14 +9,21 @@ import (
 	"io"
 	"net/url"
 	"reflect"
+	"slices"
+
+	"github.com/alecthomas/kong"
 
 	"github.com/skshohagmiah/clusterkit/internal/storebackup"
 	"github.com/skshohagmiah/clusterkit/internal/topology"
 	"github.com/skshohagmiah/clusterkit/replica/tablebackup"
 )
 
-// backupCmd writes a backup to standard output.
-type backupCmd struct{ batchClient }
+// backupCmd writes a backup to standard output, or an archive to a directory.
+type backupCmd struct {
+	batchClient
+	Follow      string `placeholder:"DIR" help:"Keep running, and write a daily backup and each second's changes to this directory."`
+	MetricsAddr string `placeholder:"HOST:PORT" help:"With --follow, serve /metrics for Prometheus at this address, without authentication."`
+}
 
 // Help implements kong.HelpProvider.
 func (*backupCmd) Help() string {
@@ -30,7 +37,13 @@ func (*backupCmd) Help() string {
 		"The backup fails without a quorum, while a partition is offline, or if a restore finishes during it. " +
 		"With a store, it also fails during a restore of that, and if the partitions are split. " +
 		"Ask a node that owns partitions. Each node needs room for two copies of one partition's state machine, " +
-		"and for one partition of the store. " +
+		"and for one partition of the store.\n\n" +
+		"With --follow, the command reads the logs of all tables and state machines once a second, so that " +
+		`"clusterkit restore --at" can go back to any moment. The settings, the metadata and a store are only in ` +
+		"the daily backups. The cluster never waits for the command, and the command waits through an outage. If it " +
+		"has missed changes, it logs a gap, and exports those partitions again. A split, a drop and a restore " +
+		"start a new full backup. A file never changes unless its name ends in .open or .partial. The command " +
+		"deletes no file, so delete those that are older than you need, but keep at least two days.\n\n" +
 		`See also "clusterkit verify-backup" and "clusterkit restore".`
 }
 
@@ -56,9 +69,26 @@ type exportPage struct {
 	OmitsOwnStore bool   `json:"omits_own_store"`
 }
 
-// Run writes the backup. A node that is cut off still serves its old metadata, but refuses an export. So Run exports
-// the first page first, and then accepts only nodes whose topology is at least as new as that page.
+// Validate implements kong.Validatable.
+func (c *backupCmd) Validate(parsed *kong.Context) error {
+	hasFollow := slices.ContainsFunc(parsed.Path, func(p *kong.Path) bool { return p.Flag != nil && p.Flag.Name == "follow" })
+	if c.Follow == "" && (hasFollow || c.MetricsAddr != "") {
+		return errors.New("the directory of the archive is missing: pass --follow DIR")
+	}
+	return nil
+}
+
+// Run writes a backup or an archive.
 func (c *backupCmd) Run(e *env) error {
+	if c.Follow != "" {
+		return c.follow(e)
+	}
+	return c.writeBackup(e)
+}
+
+// writeBackup writes a backup to e.stdout. A node that is cut off still serves its old metadata, but refuses an export.
+// So it exports the first page first, and then accepts only nodes whose topology is at least as new as that page.
+func (c *backupCmd) writeBackup(e *env) error {
 	header := backupHeader{Created: e.now().UTC()}
 	var err error
 	if header.ClusterID, err = c.pinCluster(e.ctx); err != nil {
@@ -84,6 +114,16 @@ func (c *backupCmd) Run(e *env) error {
 	}
 	noteOwnStore(e.stderr, header.OmitsOwnStore)
 	return c.printBackup(e, header, first, store)
+}
+
+// writePartitions writes the tables and state machines of some partitions to e.stdout, in the form of a backup.
+func (c *backupCmd) writePartitions(e *env, selection tablebackup.Selection) error {
+	header := backupHeader{ClusterID: c.clusterID, Created: e.now().UTC(), OnlyPartitions: selection.Partitions}
+	first, err := c.export(e.ctx, selection.Cursor())
+	if err != nil {
+		return err
+	}
+	return c.printBackup(e, header, first, nil)
 }
 
 func (c *backupCmd) export(ctx context.Context, cursor string) (page exportPage, err error) {

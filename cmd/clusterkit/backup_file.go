@@ -50,6 +50,8 @@ type backupHeader struct {
 	Store *storebackup.Layout `json:"store,omitempty"`
 	// OmitsOwnStore reports that the program had a store of its own that only uses the hooks.
 	OmitsOwnStore bool `json:"omits_own_store,omitempty"`
+	// OnlyPartitions is set in a file that only ends a gap of an archive. It has no settings and no metadata.
+	OnlyPartitions []int `json:"only_partitions,omitempty"`
 }
 
 // backupChunk is one page of the data of the tables and state machines, or one piece of the store.
@@ -109,19 +111,26 @@ const maxBackupLineBytes = 4*topology.MaxDataBytes + 16<<20
 // each chunk, before it has verified the file, and stops at the first error. It holds one chunk in memory at a time.
 // The file may be compressed with gzip. An invalid file results in errBackupDamaged or errBackupUnsupported.
 func readBackup(file io.Reader, onChunk func(backupChunk) error) (header backupHeader, checksum string, err error) {
-	if file, err = decompress(file); err != nil {
-		return header, "", notBackup(err)
-	}
-	lines := bufio.NewScanner(file)
-	lines.Buffer(nil, maxBackupLineBytes)
-	if !lines.Scan() {
-		return header, "", notBackup(cmp.Or(lines.Err(), io.EOF))
-	}
-	if header, err = parseBackupHeader(lines.Bytes()); err != nil {
+	header, lines, err := readBackupHeader(file)
+	if err != nil {
 		return header, "", err
 	}
 	checksum, err = readBackupChunks(lines, len(header.Data), onChunk)
 	return header, checksum, err
+}
+
+// readBackupHeader is the first half of readBackup, and readBackupChunks is the second.
+func readBackupHeader(file io.Reader) (header backupHeader, lines *bufio.Scanner, err error) {
+	if file, err = decompress(file); err != nil {
+		return header, nil, notBackup(err)
+	}
+	lines = bufio.NewScanner(file)
+	lines.Buffer(nil, maxBackupLineBytes)
+	if !lines.Scan() {
+		return header, nil, notBackup(cmp.Or(lines.Err(), io.EOF))
+	}
+	header, err = parseBackupHeader(lines.Bytes())
+	return header, lines, err
 }
 
 // gzipMagic begins every gzip file, and no JSON text.

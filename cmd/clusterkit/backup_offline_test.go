@@ -25,9 +25,9 @@ func backUpAndRestoreAfterKill(t *testing.T, replicas int, killed []int, check f
 	})
 	mustSucceed(t, c.App(0).Set(t.Context(), "apples", 1))
 	client := func() batchClient { return batchClient{apiClient: simulatedClient(t, c)} }
-	file := outputOf(t, &backupCmd{client()})
+	file := outputOf(t, &backupCmd{batchClient: client()})
 	commands := []runnable{
-		&backupCmd{client()},
+		&backupCmd{batchClient: client()},
 		&restoreCmd{batchClient: client(), File: "-", Table: []string{"stock"}, Overwrite: true, DryRun: true},
 	}
 	c.Kill(killed...)

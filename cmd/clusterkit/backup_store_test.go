@@ -123,7 +123,7 @@ func TestBackup_StartsAPartitionAgainThatWasPartlyWritten(t *testing.T) {
 			}
 			return file.Write(b)
 		})
-		command := backupCmd{s.client()}
+		command := backupCmd{batchClient: s.client()}
 		mustSucceed(t, command.Run(&env{ctx: t.Context(), stdout: out, stderr: io.Discard, now: time.Now}))
 		if count := strings.Count(file.String(), `"partition":0,"bytes"`); count != 1 ||
 			!strings.Contains(file.String(), `"attempt":`) {

@@ -2,6 +2,7 @@ package main
 
 import (
 	"cmp"
+	"errors"
 	"fmt"
 	"io"
 	"os"
@@ -13,9 +14,9 @@ import (
 	"github.com/skshohagmiah/clusterkit/replica/tablebackup"
 )
 
-// verifyBackupCmd verifies and describes a backup file. It contacts no node.
+// verifyBackupCmd verifies and describes a backup file or an archive. It contacts no node.
 type verifyBackupCmd struct {
-	File string `arg:"" type:"existingfile" help:"File written by \"clusterkit backup\", or - for standard input. It may be compressed with gzip."`
+	File string `arg:"" help:"File written by \"clusterkit backup\", or - for standard input. It may be compressed with gzip. Or the directory of \"backup --follow\"."`
 	outputFlags
 }
 
@@ -44,6 +45,9 @@ type storeDocument struct {
 
 // Run reads the whole file, and prints its description if it is intact.
 func (c *verifyBackupCmd) Run(e *env) error {
+	if isDirectory(c.File) {
+		return c.verifyArchive(e)
+	}
 	input := e.stdin
 	if c.File != "-" {
 		file, err := os.Open(c.File)
@@ -152,6 +156,9 @@ func verifyBackup(e *env, file io.Reader) (*verifiedBackup, error) {
 		chunkErr = cmp.Or(chunkErr, backup.add(chunk)) // A wrong checksum would explain that error better.
 		return e.ctx.Err()
 	})
+	if err == nil && backup.header.OnlyPartitions != nil {
+		return backup, errors.New("the file has only some partitions, and belongs to an archive: give its directory")
+	}
 	chunkErr = cmp.Or(chunkErr, backup.tables.CheckComplete(), backup.store.CheckComplete(backup.header.Store))
 	if err == nil && chunkErr != nil {
 		err = fmt.Errorf("%w: %w", errBackupUnsupported, chunkErr)

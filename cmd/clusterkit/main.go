@@ -85,9 +85,9 @@ type cli struct {
 	} `embed:"" group:"Change settings and placement"`
 
 	Backups struct {
-		Backup       backupCmd       `cmd:"" help:"Write a backup of the settings and the data to standard output."`
-		VerifyBackup verifyBackupCmd `cmd:"" help:"Verify and describe a backup file, without a cluster."`
-		Restore      restoreCmd      `cmd:"" help:"Restore a backup into a cluster."`
+		Backup       backupCmd       `cmd:"" help:"Write a backup to standard output, or keep archiving every change."`
+		VerifyBackup verifyBackupCmd `cmd:"" help:"Verify and describe a backup or an archive, without a cluster."`
+		Restore      restoreCmd      `cmd:"" help:"Restore a backup, or a moment of an archive, into a cluster."`
 	} `embed:"" group:"Back up and restore"`
 
 	Recovery struct {

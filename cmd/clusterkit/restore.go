@@ -12,6 +12,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/skshohagmiah/clusterkit/cmd/clusterkit/internal/archive"
 	"github.com/skshohagmiah/clusterkit/http/api"
 	"github.com/skshohagmiah/clusterkit/http/httpjson"
 	"github.com/skshohagmiah/clusterkit/internal/storebackup"
@@ -24,8 +25,9 @@ import (
 // restoreCmd loads a backup into a cluster.
 type restoreCmd struct {
 	batchClient
-	File string `arg:"" optional:"" type:"existingfile" help:"File written by \"clusterkit backup\", or - for standard input. It may be compressed with gzip."`
+	File string `arg:"" optional:"" help:"File written by \"clusterkit backup\", or - for standard input. It may be compressed with gzip. With --at, the directory of \"backup --follow\"."`
 
+	At        timeFlag `placeholder:"TIME" help:"Restore this moment from a directory: '10m ago', a time with its zone such as 2027-01-04T14:03:00Z, or latest."`
 	Table     []string `sep:"none" placeholder:"NAME" help:"Restore only this table or state machine, and no settings or other data. May be repeated."`
 	As        string   `placeholder:"NAME" help:"Restore the table of --table under this name."`
 	DryRun    bool     `help:"Make all checks and show what would be restored, but change nothing."`
@@ -49,7 +51,11 @@ func (*restoreCmd) Help() string {
 		"A store needs --overwrite unless the cluster is new. The command cannot see imported rows.\n\n" +
 		"A restored key gets the TTL that it had left in the backup, or keeps its deadline with WallClockTTL. " +
 		"With --table, the fencing tokens do not rise above those of another cluster. Exit status 3 means that " +
-		"the command has skipped a state machine that is incomplete in the backup; see --partial."
+		"the command has skipped a state machine that is incomplete in the backup; see --partial.\n\n" +
+		"With --at, the tables and state machines have no write that began after that time, by the archiver's clock, " +
+		"and every write that was acknowledged 2 s before it. The settings, the custom data and a store come from " +
+		"the last full backup. A machine gets a snapshot and then its later commands, so it needs exactly the " +
+		"archive's number of partitions. The directory TMPDIR needs room for the backup and the changed rows."
 }
 
 // Run verifies the backup. It then restores the settings, the metadata and the application data.
@@ -60,8 +66,11 @@ func (c *restoreCmd) Run(e *env) error {
 	if c.File == "" {
 		return errors.New("the backup is missing: give its file, or - for standard input")
 	}
+	if c.At.isSet() || isDirectory(c.File) {
+		return c.restoreMoment(e)
+	}
 	if c.File == "-" {
-		return c.restoreStream(e, e.stdin)
+		return c.restoreStream(e, e.stdin, nil)
 	}
 	file, err := os.Open(c.File)
 	if err != nil {
@@ -73,14 +82,14 @@ func (c *restoreCmd) Run(e *env) error {
 		return err
 	}
 	if !info.Mode().IsRegular() {
-		return c.restoreStream(e, file)
+		return c.restoreStream(e, file, nil)
 	}
-	return c.restore(e, file, file)
+	return c.restore(e, file, file, nil)
 }
 
 // discard gives up the unfinished restore.
 func (c *restoreCmd) discard(e *env) error {
-	if c.File != "" || len(c.Table) > 0 || c.As != "" || c.DryRun || c.Overwrite || c.Partial {
+	if c.File != "" || len(c.Table) > 0 || c.As != "" || c.At.isSet() || c.DryRun || c.Overwrite || c.Partial {
 		return errors.New("--discard gives up the one unfinished restore: give no file, and none of its flags")
 	}
 	var result operationResult
@@ -100,7 +109,7 @@ func (c *restoreCmd) discard(e *env) error {
 }
 
 // restoreStream copies r to a temporary file, because restore reads the backup several times.
-func (c *restoreCmd) restoreStream(e *env, r io.Reader) error {
+func (c *restoreCmd) restoreStream(e *env, r io.Reader, moment *archive.Moment) error {
 	file, err := os.CreateTemp("", "clusterkit-restore-")
 	if err != nil {
 		return err
@@ -110,11 +119,12 @@ func (c *restoreCmd) restoreStream(e *env, r io.Reader) error {
 		_ = os.Remove(file.Name())
 	}()
 	_ = os.Remove(file.Name()) // Where that works for an open file, a killed process leaves no copy.
-	return c.restore(e, io.TeeReader(r, file), file)
+	return c.restore(e, io.TeeReader(r, file), file, moment)
 }
 
-// restore verifies the backup in first, checks it against the cluster, and then restores it from file.
-func (c *restoreCmd) restore(e *env, first io.Reader, file io.ReadSeeker) error {
+// restore verifies the backup in first, checks it against the cluster, and then restores it from file. moment is nil
+// unless the backup comes from an archive.
+func (c *restoreCmd) restore(e *env, first io.Reader, file io.ReadSeeker, moment *archive.Moment) error {
 	if _, err := c.pinCluster(e.ctx); err != nil {
 		return err
 	}
@@ -126,7 +136,10 @@ func (c *restoreCmd) restore(e *env, first io.Reader, file io.ReadSeeker) error 
 		BackupID: backup.checksum, BackupTime: backup.header.Created, Overwrite: c.Overwrite, Tables: c.Table, As: c.As,
 		Partial: c.Partial,
 	}
-	r := restoration{restoreCmd: c, backup: backup, equalKeys: make(map[string]bool)}
+	r := restoration{restoreCmd: c, backup: backup, moment: moment, equalKeys: make(map[string]bool)}
+	if moment != nil { // A second run may merge other bytes, because the archive has grown.
+		options.BackupID = moment.ClusterID + archive.FormatTime(moment.Time)
+	}
 	if r.hasStore() {
 		options.Source = topology.StoreSource(backup.header.Store.Partitions)
 	}
@@ -144,10 +157,11 @@ func (c *restoreCmd) restore(e *env, first io.Reader, file io.ReadSeeker) error 
 	if err := r.check(e.ctx); err != nil {
 		return err
 	}
+	r.printFullBackupNote(e.stdout)
 	if c.DryRun {
 		safePrintf(e.stdout, "Dry run: nothing was changed. The command would restore %s.\n", r.describe())
 		if c.Overwrite {
-			safePrintf(e.stdout, "This replaces the current contents, which lose every write since the backup.\n")
+			safePrintf(e.stdout, "This replaces the current contents, which lose every write since %s.\n", r.since())
 		}
 	} else {
 		if err := r.write(e, file); err != nil {
@@ -170,6 +184,8 @@ func (c *restoreCmd) restore(e *env, first io.Reader, file io.ReadSeeker) error 
 type restoration struct {
 	*restoreCmd
 	backup *verifiedBackup
+	// moment is nil unless the backup comes from an archive.
+	moment *archive.Moment
 	plan   *tablebackup.Plan
 	// metadataKeys are the keys of the custom data, in the order of their writes.
 	metadataKeys []string
@@ -189,6 +205,8 @@ func (r *restoration) isFull() bool { return len(r.Table) == 0 }
 // explain adds to the error of write what the operator should do next.
 func (r *restoration) explain(err error) error {
 	switch {
+	case !hasErrorCode(err, "conflict") && r.moment != nil:
+		return fmt.Errorf("%w; the restore is incomplete: run the command again with --at %s", err, r.since())
 	case !hasErrorCode(err, "conflict"):
 		return fmt.Errorf("%w; the restore is incomplete: run the same command again", err)
 	case r.hasStoppedStore:
@@ -222,7 +240,11 @@ func (r *restoration) describe() string {
 	if len(items) > 1 {
 		list = strings.Join(items[:len(items)-1], ", ") + " and " + list
 	}
-	return list + " from cluster " + r.backup.header.ClusterID
+	list += " from cluster " + r.backup.header.ClusterID
+	if r.moment != nil {
+		list += " as of " + r.since()
+	}
+	return list
 }
 
 // check asks the cluster whether it can take the backup. It writes nothing.

@@ -221,7 +221,7 @@ func execute(ctx context.Context, command runnable, stdin string) (output string
 }
 
 func (s *shop) backup() (file string, err error) {
-	return execute(s.t.Context(), &backupCmd{s.client()}, "")
+	return execute(s.t.Context(), &backupCmd{batchClient: s.client()}, "")
 }
 
 func (s *shop) mustBackup() string {

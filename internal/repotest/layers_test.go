@@ -32,7 +32,7 @@ var layers = []layer{
 		"internal/testutil/...  replica/internal/kv/kvtest  replica/internal/replog/replogtest",
 	}},
 	{name: "programs and optional features", avoids: "internal/node", rows: []string{
-		"cmd/clusterkit  adapters/...",
+		"cmd/clusterkit/...  adapters/...",
 		"replica/lock  replica/statemachine",
 		"replica  cache  store  statefulset", // A program with only caches does not link pebble.
 		"internal/pod  internal/storebackup",
@@ -141,10 +141,11 @@ var owners = []owner{
 	{"github.com/hashicorp/raft-boltdb/...  go.etcd.io/bbolt/...", "raftstore/internal/disk  bench/...  examples/..."},
 	{"github.com/hashicorp/...", "raftstore  raftstore/internal/...  raftstore/recovery  bench/..."},
 	{"github.com/buraksezer/consistent", "ring/hashring  bench/..."},
-	{"github.com/cockroachdb/pebble/...", "replica/internal/storage/...  bench/...  examples/..."},
+	{"github.com/cockroachdb/pebble/...", "replica/internal/storage/...  cmd/clusterkit/internal/archive  " +
+		"bench/...  examples/..."},
 	{"github.com/maypok86/otter/...", "cache"},
 	{"github.com/prometheus/client_golang/prometheus", "..."}, // Its types are part of the public API.
-	{"github.com/prometheus/client_golang/...", "http  bench/...  examples/..."},
+	{"github.com/prometheus/client_golang/...", "http  cmd/clusterkit  bench/...  examples/..."},
 
 	// These belong to the application. The first two register handlers on its default mux.
 	{"expvar  net/http/pprof  go.opentelemetry.io/otel/sdk/...", "bench/...  examples/..."},

@@ -1,0 +1,389 @@
+package main
+
+// This file runs the archiver, "clusterkit backup --follow". Package archive makes its decisions, and writes its files.
+
+import (
+	"cmp"
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"log/slog"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/skshohagmiah/clusterkit/cmd/clusterkit/internal/archive"
+	"github.com/skshohagmiah/clusterkit/internal/topology"
+	"github.com/skshohagmiah/clusterkit/internal/util/wakeup"
+	"github.com/skshohagmiah/clusterkit/internal/version"
+	"github.com/skshohagmiah/clusterkit/replica/tablebackup"
+)
+
+const (
+	// roundInterval is how many writes a disaster can take from the archive.
+	roundInterval = time.Second
+	// roundRetryInterval is the pause after a failure. It is short, because the logs are: at 16,000 writes a second,
+	// they reach back about 7 s by default.
+	roundRetryInterval = 200 * time.Millisecond
+	// firstRoundTimeout is how long a round waits before it asks another node. It exceeds what a failover costs a
+	// round. Later attempts get responseTimeout.
+	firstRoundTimeout = 3 * time.Second
+	// minExportPause and maxExportPause bound the pause after a failed export.
+	minExportPause = time.Second
+	maxExportPause = 5 * time.Minute
+	// fileCheckInterval is how often the archiver checks that its files still exist.
+	fileCheckInterval = time.Minute
+	// reportInterval is how often it logs a fault that continues.
+	reportInterval = time.Minute
+	// maxClockOffset is the difference from a node's clock that gets a warning.
+	maxClockOffset = archive.MaxLoss
+)
+
+// archiver is the state of "clusterkit backup --follow". Only its export runs concurrently with it.
+type archiver struct {
+	env    *env
+	client batchClient
+	// chosenAddr is that of --addr.
+	chosenAddr address
+	writer     *archive.Writer
+	logger     *slog.Logger
+	metrics    *archiverMetrics
+
+	// lastEnd is the End of the last stored round, and lastEndElapsed is the same moment with a monotonic clock.
+	lastEnd, lastEndElapsed time.Time
+	// failingSince is when the rounds have begun to fail or to miss partitions, and reported is when that was logged.
+	failingSince, reported time.Time
+	hasWarnedOfClock       bool
+	hasNotedStore          bool
+
+	// export is the one that runs, or whose result no round has taken yet. It is nil if there is none.
+	export         *runningExport
+	exportFailures int
+	nextExport     time.Time
+	// lostFile is the result of the last check of the files, which was at filesChecked.
+	lostFile     error
+	filesChecked time.Time
+}
+
+// runningExport writes a source of the archive. Its source and err may be read once done is closed.
+type runningExport struct {
+	cancel  context.CancelFunc
+	running sync.WaitGroup
+	done    chan struct{}
+	source  archive.Source
+	err     error
+}
+
+// follow writes the archive until e.ctx is done. Once it has started, it survives every error.
+func (c *backupCmd) follow(e *env) error {
+	a := &archiver{
+		env: e, client: c.batchClient, chosenAddr: c.Addr, metrics: newArchiverMetrics(),
+		logger: slog.New(slog.NewTextHandler(e.stderr, nil)),
+	}
+	var err error
+	if a.writer, err = archive.OpenWriter(c.Follow, a.awaitCluster); err != nil {
+		if e.ctx.Err() != nil {
+			return nil //nolint:nilerr // A signal is the regular way to stop.
+		}
+		return err
+	}
+	stopMetrics, err := a.metrics.serve(c.MetricsAddr)
+	if err != nil {
+		return errors.Join(err, a.writer.Close())
+	}
+	defer stopMetrics()
+	a.logger.Info("the archiver has started", "dir", c.Follow, "cluster", a.client.clusterID)
+	for pause := time.Duration(0); wakeup.Sleep(e.ctx, pause); {
+		pause = a.runRound()
+	}
+	a.stopExport()
+	a.logger.Info("the archiver has stopped")
+	return a.writer.Close()
+}
+
+// awaitCluster returns the cluster's ID. It waits for a node, but fails if one refuses the address or the credentials.
+func (a *archiver) awaitCluster() (string, error) {
+	for {
+		id, err := a.client.pinCluster(a.env.ctx)
+		if err == nil { // The first request may need no credentials.
+			_, _, err = a.readChanges(tablebackup.ChangesRequest{})
+		}
+		_, isUnreachable := errors.AsType[*unreachableError](err)
+		apiErr, hasResponded := errors.AsType[*apiError](err)
+		isTemporary := isUnreachable || (hasResponded && slices.Contains(temporaryErrorCodes, apiErr.Code))
+		if !isTemporary {
+			a.failingSince = time.Time{}
+			return id, err
+		}
+		a.reportFailure(err)
+		if a.client.otherAddrs = nil; !wakeup.Sleep(a.env.ctx, roundInterval) {
+			return "", err
+		}
+	}
+}
+
+// runRound reads and stores one round, and returns the pause before the next.
+func (a *archiver) runRound() time.Duration {
+	started := time.Now()
+	oldVersion := a.writer.State().Version
+	round, hasMore, err := a.storeRound()
+	switch {
+	case a.env.ctx.Err() != nil:
+		return 0
+	case err != nil:
+		a.reportFailure(err)
+		return roundRetryInterval
+	case hasMore:
+		return 0
+	case !round.IsComplete:
+		a.reportFailure(errors.New(`some partitions do not respond: see "clusterkit status"`))
+	default:
+		a.reportRecovery()
+		a.checkFiles()
+		a.startExport()
+	}
+	if round.Version != oldVersion {
+		a.refreshAddresses()
+	}
+	return roundInterval - time.Since(started)
+}
+
+// storeRound asks for the next changes, and appends them. hasMore means that the next round is due now.
+func (a *archiver) storeRound() (round archive.Round, hasMore bool, err error) {
+	state := a.writer.State()
+	response := archive.Response{Exported: a.finishedExport()}
+	started := time.Now()
+	page, changes, err := a.readChanges(state.Request())
+	if err != nil {
+		a.client.switchNode()
+		return round, false, err
+	}
+	// Round(0) removes the monotonic clock, which would hide a step of the wall clock.
+	ended, end := time.Now(), a.env.now().Round(0).UTC()
+	response.Changes, response.Revision = changes, page.Revision
+	response.Start, response.End = end.Add(-ended.Sub(started)), end
+	if !a.lastEnd.IsZero() {
+		response.ClockStep = end.Sub(a.lastEnd) - ended.Sub(a.lastEndElapsed)
+	}
+	if round, err = state.NextRound(response); err != nil {
+		return round, false, err
+	}
+	wasInGap := state.Origin == ""
+	gaps, err := a.writer.Append(&round)
+	if err != nil {
+		return round, false, fmt.Errorf("write to the archive: %w", err)
+	}
+	a.lastEnd, a.lastEndElapsed = end, ended
+	if round.Exported != nil || round.Interruption != "" {
+		a.stopExport()
+	}
+	if round.Exported != nil && round.Exported.IsFull() {
+		a.lostFile, a.filesChecked = nil, time.Time{}
+	}
+	a.reportRound(&round, wasInGap, gaps)
+	a.reportClock(changes.Time, end)
+	a.reportStore(page.OmitsOwnStore)
+	return round, changes.More || changes.Interruption != "", nil
+}
+
+// readChanges makes one request for changes. A cluster without tables has none, but may have a store.
+func (a *archiver) readChanges(request tablebackup.ChangesRequest) (page exportPage, _ tablebackup.Changes, err error) {
+	client := a.client.apiClient
+	if a.failingSince.IsZero() && len(a.client.otherAddrs) > 0 {
+		client.headerTimeout = firstRoundTimeout
+	}
+	err = client.post(a.env.ctx, "backup/export", map[string]string{"from": request.Cursor()}, &page)
+	if hasErrorCode(err, "no_tables") && request.Version == 0 {
+		if err = client.post(a.env.ctx, "backup/export", map[string]string{"from": ""}, &page); page.Store == "" {
+			return page, tablebackup.Changes{}, err
+		}
+		err = errors.New("the cluster has just got its first table")
+	}
+	var changes tablebackup.Changes
+	if err == nil {
+		err = json.Unmarshal(page.Data, &changes)
+	}
+	if err == nil {
+		err = version.Only(tablebackup.Version).CheckStored("the node's changes have format version", changes.Format)
+	}
+	return page, changes, err
+}
+
+// refreshAddresses learns of new nodes, because a long-running command may outlive all that it has known.
+func (a *archiver) refreshAddresses() {
+	if len(a.client.otherAddrs) == 0 && a.client.Addr == a.chosenAddr {
+		return // --addr is that of a load balancer or a tunnel.
+	}
+	ctx, cancel := context.WithTimeout(a.env.ctx, roundInterval)
+	defer cancel()
+	fresh := batchClient{apiClient: a.client.apiClient}
+	if _, err := fresh.pinCluster(ctx); err != nil || len(fresh.otherAddrs) == 0 {
+		return
+	}
+	if fresh.Addr != a.chosenAddr {
+		fresh.otherAddrs = append(fresh.otherAddrs, a.chosenAddr)
+	}
+	a.client = fresh
+}
+
+// checkFiles notices that the operator deletes files too early, which needs a new full backup.
+func (a *archiver) checkFiles() {
+	if a.lostFile != nil || time.Since(a.filesChecked) < fileCheckInterval {
+		return
+	}
+	a.filesChecked = time.Now()
+	if a.lostFile = a.writer.CheckFiles(); a.lostFile != nil {
+		a.logger.Error("the archive has lost a file that it needs, so a new full backup starts; "+
+			"keep the files of at least two days", "error", a.lostFile)
+	}
+}
+
+// startExport starts the export that the archive needs, unless one runs. The last round must be complete.
+func (a *archiver) startExport() {
+	state := a.writer.State()
+	needed := state.NeededExport()
+	if a.lostFile != nil {
+		needed = &archive.Source{After: state.Rounds, Began: state.Time}
+	}
+	if needed == nil || a.export != nil || time.Now().Before(a.nextExport) {
+		return
+	}
+	command := &backupCmd{batchClient: batchClient{apiClient: a.client.apiClient}}
+	write := command.writeBackup
+	if needed.IsFull() {
+		a.logger.Info("a full backup has started")
+	} else {
+		a.logger.Info("an export of the partitions with a gap has started", "partitions", needed.Partitions)
+		command.otherAddrs = slices.Clone(a.client.otherAddrs)
+		selection := tablebackup.Selection{Partitions: needed.Partitions, Count: len(state.Partitions)}
+		write = func(e *env) error { return command.writePartitions(e, selection) }
+	}
+	ctx, cancel := context.WithCancel(a.env.ctx)
+	export := &runningExport{cancel: cancel, done: make(chan struct{})}
+	export.running.Go(func() {
+		defer close(export.done)
+		var incomplete error
+		export.source, export.err = a.writer.Export(*needed, func(out io.Writer) error {
+			err := write(&env{ctx: ctx, stdout: out, stderr: io.Discard, now: a.env.now})
+			if errors.Is(err, errBackupIncomplete) {
+				incomplete, err = err, nil
+			}
+			return err
+		})
+		if export.source.IsIncomplete = incomplete != nil; export.err == nil && incomplete != nil {
+			a.logger.Error("a state machine cannot be restored until the next full backup", "error", incomplete)
+		}
+	})
+	a.export = export
+}
+
+// finishedExport returns the result of an export that has succeeded, or nil. It schedules a failed one again.
+func (a *archiver) finishedExport() *archive.Source {
+	if a.export == nil {
+		return nil
+	}
+	select {
+	case <-a.export.done:
+	default:
+		return nil
+	}
+	if a.export.err == nil {
+		a.exportFailures = 0
+		return &a.export.source
+	}
+	a.exportFailures++
+	pause := wakeup.Backoff(a.exportFailures, minExportPause, maxExportPause)
+	a.nextExport = time.Now().Add(pause)
+	a.logger.Error("an export has failed", "error", a.export.err, "retry_in", pause.Round(time.Second))
+	a.stopExport()
+	return nil
+}
+
+// stopExport ends the export, if there is one, and forgets its result.
+func (a *archiver) stopExport() {
+	if a.export != nil {
+		a.export.cancel()
+		a.export.running.Wait()
+		a.export = nil
+	}
+}
+
+// reportRound logs what a stored round has changed, and updates the metrics.
+func (a *archiver) reportRound(round *archive.Round, wasInGap bool, gaps []archive.Gap) {
+	state := a.writer.State()
+	if round.ClockStep != 0 {
+		a.logger.Warn("the clock of this host was set, so the times that it has skipped or repeated are a gap",
+			"step", round.ClockStep.Round(time.Millisecond))
+		a.metrics.gaps.Inc()
+	}
+	if !wasInGap && state.Origin == "" {
+		a.logger.Warn("a gap has begun", "from", archive.FormatTime(state.Restorable), "cause", state.Cause)
+		a.metrics.gaps.Inc()
+	}
+	for _, page := range round.Pages {
+		if wasInGap && page.Gap != "" && round.Interruption == "" {
+			a.logger.Warn("a partition has missed changes during the gap",
+				"partition", topology.PartitionID(page.Partition), "cause", page.Gap)
+		}
+	}
+	for _, gap := range gaps {
+		if !wasInGap && state.Origin != "" && round.ClockStep == 0 {
+			a.logger.Warn("the archive has a gap",
+				"from", archive.FormatTime(gap.From), "to", archive.FormatTime(gap.To), "cause", gap.Cause)
+			a.metrics.gaps.Inc()
+		}
+	}
+	if round.Exported != nil {
+		a.logger.Info("an export has ended", "file", round.Exported.File)
+	}
+	if wasInGap && state.Origin != "" {
+		a.logger.Info("every moment from now on can be restored", "from", archive.FormatTime(state.Complete))
+	}
+	a.metrics.observe(state, a.lostFile == nil)
+}
+
+// reportFailure logs that the archive does not advance.
+func (a *archiver) reportFailure(err error) {
+	if a.failingSince.IsZero() || time.Since(a.reported) >= reportInterval {
+		a.failingSince, a.reported = cmp.Or(a.failingSince, time.Now()), time.Now()
+		a.logger.Warn("the archiver cannot advance, and keeps trying", "error", err)
+	}
+}
+
+func (a *archiver) reportRecovery() {
+	if !a.failingSince.IsZero() {
+		a.logger.Info("the archiver has caught up", "after", time.Since(a.failingSince).Round(time.Millisecond))
+		a.failingSince = time.Time{}
+	}
+}
+
+// reportClock warns once if the operator would pass the wrong time to a restore. nodeTime may be zero.
+func (a *archiver) reportClock(nodeTime, now time.Time) {
+	offset := now.Sub(nodeTime)
+	if !nodeTime.IsZero() && offset.Abs() > maxClockOffset && !a.hasWarnedOfClock {
+		a.hasWarnedOfClock = true
+		a.logger.Warn("the clock of this host differs from that of a node; the archive has the times of this host",
+			"ahead_by", offset.Round(time.Millisecond))
+	}
+}
+
+// reportStore says once that the archive lacks the changes of the program's own store.
+func (a *archiver) reportStore(hasOwnStore bool) {
+	if !hasOwnStore || a.hasNotedStore {
+		return
+	}
+	ctx, cancel := context.WithTimeout(a.env.ctx, roundInterval)
+	defer cancel()
+	client := batchClient{apiClient: a.client.apiClient}
+	switch store, err := client.findStore(ctx); {
+	case err != nil:
+		return
+	case store != nil:
+		a.logger.Warn("the store is only in the daily full backups, so a restore loses its writes since the last one")
+	default:
+		a.logger.Warn("the archive does not include the program's own store, because that only uses the hooks")
+	}
+	a.hasNotedStore = true
+}

@@ -1,0 +1,356 @@
+package archive
+
+import (
+	"cmp"
+	"context"
+	"crypto/sha256"
+	"encoding/hex"
+	"errors"
+	"fmt"
+	"io"
+	"io/fs"
+	"maps"
+	"os"
+	"path/filepath"
+	"slices"
+	"time"
+)
+
+// Index describes the files that a directory had at one time. An archiver may write to the directory meanwhile. The
+// index needs about 1 KB for each file. It is not safe for concurrent use.
+type Index struct {
+	dir   string
+	files map[string]summary
+	// damage has an error for each file that is known to be unusable, by name.
+	damage map[string]error
+}
+
+// Open reads the summaries in a directory. It returns an error if that has no archive, or one of another version.
+func Open(dir string) (*Index, error) {
+	names, err := listChanges(dir)
+	if err != nil {
+		return nil, err
+	}
+	if len(names) == 0 {
+		return nil, fmt.Errorf(`%s has no archive: give the directory of "clusterkit backup --follow"`, dir)
+	}
+	x := &Index{dir: dir, files: make(map[string]summary), damage: make(map[string]error)}
+	for _, name := range names {
+		switch file, err := readSummary(dir, name); {
+		case err == nil:
+			x.files[name] = file
+		case !exists(filepath.Join(dir, name)) && (errors.Is(err, ErrDamaged) || !x.hasOpen(name)):
+			// The archiver has not written the header yet, or the file was old and has just been deleted.
+		case errors.Is(err, ErrDamaged):
+			x.damage[name] = err
+		default:
+			return nil, err
+		}
+	}
+	return x, nil
+}
+
+func (x *Index) hasOpen(name string) bool { return exists(filepath.Join(x.dir, name+openSuffix)) }
+
+func readSummary(dir, name string) (summary, error) {
+	f, err := openChanges(dir, name)
+	if err != nil {
+		return summary{}, err
+	}
+	defer f.close()
+	return f.readSummary()
+}
+
+func (x *Index) summaryOf(name string) (summary, error) {
+	file, found := x.files[name]
+	if err := x.damage[name]; err != nil || found {
+		return file, err
+	}
+	return file, missing(name)
+}
+
+// previousOf returns the file with the rounds before those of next.
+func previousOf(next summary, summaryOf func(name string) (summary, error)) (summary, error) {
+	previous, err := summaryOf(next.Previous)
+	if err == nil && (previous.Last != next.After || previous.Name == next.Name) {
+		return previous, damaged(next.Previous, "it was copied while it was still open")
+	}
+	return previous, err
+}
+
+// chainOf returns the names of the files with the rounds that follow after, up to the file last, oldest first.
+func chainOf(last summary, after uint64, summaryOf func(name string) (summary, error)) (names []string, err error) {
+	for file := last; !slices.Contains(names, file.Name); {
+		names = append(names, file.Name)
+		if file.After <= after {
+			slices.Reverse(names)
+			return names, nil
+		}
+		if file, err = previousOf(file, summaryOf); err != nil {
+			return nil, err
+		}
+	}
+	return nil, damaged(last.Name, "it precedes itself")
+}
+
+// Verify reads every file that a restore could need, and returns an error for each damaged one, ordered by name. The
+// other methods then take that into account. It calls progress before each file.
+func (x *Index) Verify(ctx context.Context, progress func(name string)) ([]error, error) {
+	sources := make(map[string]Source)
+	for _, file := range x.files {
+		for _, span := range file.Spans {
+			for _, source := range span.Sources {
+				sources[source.File] = source
+			}
+		}
+	}
+	for _, name := range slices.Concat(slices.Sorted(maps.Keys(x.files)), slices.Sorted(maps.Keys(sources))) {
+		progress(name)
+		var err error
+		if source, isSource := sources[name]; isSource {
+			err = x.ReadSource(source, func(io.Reader) error { return nil })
+		} else {
+			_, err = replayFile(x.dir, name, nil)
+		}
+		if errors.Is(err, ErrDamaged) {
+			x.damage[name] = err
+		} else if err != nil && (exists(filepath.Join(x.dir, name)) || x.hasOpen(name)) {
+			return nil, err
+		}
+		if err := ctx.Err(); err != nil {
+			return nil, err
+		}
+	}
+	var damage []error
+	for _, name := range slices.Sorted(maps.Keys(x.damage)) {
+		damage = append(damage, x.damage[name])
+	}
+	return damage, nil
+}
+
+// ReadSource calls read with the file of a source, which is compressed with gzip. It then checks the file's checksum,
+// also if read has failed, because damage would explain that.
+func (x *Index) ReadSource(source Source, read func(io.Reader) error) error {
+	file, err := os.Open(filepath.Join(x.dir, filepath.Base(source.File))) //#nosec G304 -- the operator's directory
+	if errors.Is(err, fs.ErrNotExist) {
+		return missing(source.File)
+	} else if err != nil {
+		return err
+	}
+	defer func() { _ = file.Close() }() // opened read-only
+	sum := sha256.New()
+	readErr := read(io.TeeReader(file, sum))
+	if errors.Is(readErr, context.Canceled) {
+		return readErr
+	}
+	if _, err := io.Copy(sum, file); err != nil {
+		return err
+	}
+	if hex.EncodeToString(sum.Sum(nil)) != source.SHA256 {
+		return damaged(source.File, "its checksum does not match")
+	}
+	return readErr
+}
+
+// placedSpan is a span with its file. Its Cause is also set if a file that it needs is unusable.
+type placedSpan struct {
+	span
+	file *summary
+	// lacksFile means that the archiver has recorded no gap.
+	lacksFile bool
+}
+
+// spans returns the spans of all files, ordered by their rounds.
+func (x *Index) spans() (spans []placedSpan) {
+	// reach says how far back the rounds before a file are unbroken, and what ends them.
+	type reach struct {
+		after uint64
+		end   error
+	}
+	reaches, sourceErrors := make(map[string]reach), make(map[string]error)
+	for _, file := range slices.SortedFunc(maps.Values(x.files), func(a, b summary) int {
+		return cmp.Or(cmp.Compare(a.After, b.After), cmp.Compare(a.Last, b.Last), cmp.Compare(a.Name, b.Name))
+	}) {
+		previous, err := previousOf(file, x.summaryOf)
+		if reaches[file.Name] = reaches[previous.Name]; err != nil {
+			reaches[file.Name] = reach{after: file.After, end: err}
+		}
+		for _, s := range file.Spans {
+			err := x.damage[file.Name]
+			for _, source := range s.Sources {
+				if _, isKnown := sourceErrors[source.File]; !isKnown {
+					sourceErrors[source.File] = x.checkSource(source)
+				}
+				err = cmp.Or(err, sourceErrors[source.File])
+			}
+			if r := reaches[file.Name]; s.Cause == "" && r.after > s.Sources[0].After {
+				err = cmp.Or(err, r.end)
+			}
+			placed := placedSpan{span: s, file: &file, lacksFile: s.Cause == "" && err != nil}
+			if placed.lacksFile {
+				placed.Cause = err.Error()
+			}
+			spans = append(spans, placed)
+		}
+	}
+	return spans
+}
+
+func (x *Index) checkSource(source Source) error {
+	if !exists(filepath.Join(x.dir, filepath.Base(source.File))) {
+		return missing(source.File)
+	}
+	return x.damage[source.File]
+}
+
+// Timeline says which moments an archive can restore.
+type Timeline struct {
+	// ClusterIDs is sorted. It has several elements only if the directory has the files of several archives.
+	ClusterIDs []string `json:"cluster_ids"`
+	// Periods can be restored. They are in order, and Gaps has the times between and after them.
+	Periods []Period `json:"periods"`
+	Gaps    []Gap    `json:"gaps"`
+	// LacksFile means that a missing or damaged file causes one of the gaps. Old files may be missing before the first
+	// period, since that is how an archive is pruned.
+	LacksFile bool `json:"lacks_file"`
+
+	spans []placedSpan
+	// repeated has the times that the archive has twice.
+	repeated []Period
+}
+
+// Timeline returns the periods and the gaps. It does not notice damage within a file before Verify.
+func (x *Index) Timeline() *Timeline {
+	t := &Timeline{spans: x.spans(), Periods: []Period{}, Gaps: []Gap{}}
+	var restorable []Period
+	var end time.Time
+	for _, s := range t.spans {
+		t.ClusterIDs, end = append(t.ClusterIDs, s.file.ClusterID), later(end, s.To)
+		if s.Cause == "" {
+			restorable = append(restorable, s.Period)
+		}
+	}
+	slices.Sort(t.ClusterIDs)
+	t.ClusterIDs, t.repeated, restorable = slices.Compact(t.ClusterIDs), repeatedTimes(t.spans), union(restorable)
+	for _, repeated := range t.repeated {
+		restorable = without(restorable, repeated)
+	}
+	t.Periods = append(t.Periods, restorable...)
+	for i, p := range t.Periods {
+		between := Period{From: p.To, To: end}
+		if i+1 < len(t.Periods) {
+			between.To = t.Periods[i+1].From
+		}
+		if between.From.Before(between.To) {
+			cause, lacksFile := t.explain(between)
+			t.Gaps, t.LacksFile = append(t.Gaps, Gap{Period: between, Cause: cause}), t.LacksFile || lacksFile
+		}
+	}
+	return t
+}
+
+// repeatedTimes returns the times that two clusters share, or two settings of the archiver's clock.
+func repeatedTimes(spans []placedSpan) (repeated []Period) {
+	type history struct {
+		clusterID string
+		stepped   uint64
+	}
+	histories := make(map[history][]Period)
+	for _, s := range spans {
+		if key := (history{s.file.ClusterID, s.Stepped}); !s.IsSkipped {
+			histories[key] = append(histories[key], s.Period)
+		}
+	}
+	var all []Period
+	for _, periods := range histories {
+		all = append(all, union(periods)...)
+	}
+	for i, a := range all {
+		for _, b := range all[:i] {
+			if a.overlaps(b) {
+				repeated = append(repeated, Period{From: later(a.From, b.From), To: earlier(a.To, b.To)})
+			}
+		}
+	}
+	return union(repeated)
+}
+
+// explain returns why some moments of a period cannot be restored.
+func (t *Timeline) explain(p Period) (cause string, lacksFile bool) {
+	if slices.ContainsFunc(t.repeated, p.overlaps) {
+		return "the archive has these times twice, because the archiver's clock was set back, " +
+			"or because the directory has the files of two clusters", false
+	}
+	for _, s := range t.spans {
+		if s.Cause != "" && s.overlaps(p) && (cause == "" || (s.lacksFile && !lacksFile)) {
+			cause, lacksFile = s.Cause, s.lacksFile
+		}
+	}
+	return cmp.Or(cause, "the archive has no changes from that time"), lacksFile
+}
+
+// Latest returns the newest moment that can be restored, or an error if there is none.
+func (t *Timeline) Latest() (time.Time, error) {
+	if len(t.Periods) > 0 {
+		return t.Periods[len(t.Periods)-1].To, nil
+	}
+	if i := slices.IndexFunc(t.spans, func(s placedSpan) bool { return s.lacksFile }); i >= 0 {
+		return time.Time{}, fmt.Errorf("no moment can be restored, because %s", t.spans[len(t.spans)-1].Cause)
+	}
+	return time.Time{}, errors.New("no moment can be restored yet: wait until the archiver has ended its full backup")
+}
+
+// find returns the span with a moment. The error names the nearest moments that have one.
+func (t *Timeline) find(at time.Time) (placedSpan, error) {
+	if _, err := t.Latest(); err != nil {
+		return placedSpan{}, err
+	}
+	next := slices.IndexFunc(t.Periods, func(p Period) bool { return !p.To.Before(at) })
+	if next >= 0 && t.Periods[next].contains(at) {
+		return t.spans[slices.IndexFunc(t.spans, func(s placedSpan) bool { return s.Cause == "" && s.contains(at) })], nil
+	}
+	cause, _ := t.explain(Period{From: at.Add(-1), To: at.Add(1)})
+	err := fmt.Errorf("%s cannot be restored (%s)", FormatTime(at), cause)
+	switch next {
+	case -1:
+		last := t.Periods[len(t.Periods)-1].Rounded()
+		return placedSpan{}, fmt.Errorf("%w: the nearest time that works is %s", err, FormatTime(last.To))
+	case 0:
+		first := t.Periods[0].Rounded()
+		return placedSpan{}, fmt.Errorf("%w: the nearest time that works is %s", err, FormatTime(first.From))
+	}
+	return placedSpan{}, fmt.Errorf("%w: the nearest times that work are %s and %s", err,
+		FormatTime(t.Periods[next-1].Rounded().To), FormatTime(t.Periods[next].Rounded().From))
+}
+
+// errLastRound ends a replay early.
+var errLastRound = errors.New("the last round is read")
+
+// replay calls visit for the rounds that follow the full backup of first, up to the end of last. The state is that
+// before the round. If visit returns errLastRound, replay returns nil.
+func (x *Index) replay(ctx context.Context, first, last placedSpan, visit func(*State, *Round) error) error {
+	after := first.Sources[0].After
+	names, err := chainOf(*last.file, after, x.summaryOf)
+	if err != nil {
+		return err
+	}
+	for _, name := range names {
+		read, err := replayFile(x.dir, name, func(before *State, round *Round) error {
+			if before.Rounds < after {
+				return nil
+			}
+			if err := cmp.Or(ctx.Err(), visit(before, round)); err != nil || before.Rounds+1 < last.Last {
+				return err
+			}
+			return errLastRound
+		})
+		if errors.Is(err, errLastRound) {
+			return nil
+		} else if err != nil {
+			return err
+		} else if read.summary.Last != x.files[name].Last {
+			break
+		}
+	}
+	return fmt.Errorf("the files in %s have changed while they were read: run the command again", x.dir)
+}

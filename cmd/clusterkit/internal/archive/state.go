@@ -1,0 +1,432 @@
+package archive
+
+import (
+	"cmp"
+	"fmt"
+	"reflect"
+	"slices"
+	"time"
+
+	"github.com/skshohagmiah/clusterkit/internal/topology"
+	"github.com/skshohagmiah/clusterkit/replica/tablebackup"
+)
+
+const (
+	// MaxLoss is the promise of a restore: it has every write that was acknowledged this long before its moment.
+	MaxLoss = 2 * time.Second
+	// clockTolerance is how far two clocks may move apart before the archive records that.
+	clockTolerance = 100 * time.Millisecond
+	// clockRateMargin allows a node's clock to run faster than the archiver's by one part in so many. That is twice
+	// what NTP corrects.
+	clockRateMargin = 1000
+)
+
+// State is what an archive knows after a round. It follows from the rounds alone. The zero value has had none.
+type State struct {
+	// Rounds is the number of the last round, counted from 1, and Time is its End.
+	Rounds uint64    `json:"rounds"`
+	Time   time.Time `json:"time"`
+	// Version and Revision are as in Round.
+	Version  uint64  `json:"version"`
+	Revision uint64  `json:"revision"`
+	Catalog  Catalog `json:"catalog"`
+	// Partitions is empty before the first round, after an interruption, and in a cluster without tables.
+	Partitions []partition `json:"partitions"`
+	// Sources is empty, or has a full backup and then the later exports that are still needed, oldest first.
+	Sources []Source `json:"sources"`
+	// Interrupted and Stepped are the last rounds with an Interruption and a ClockStep, or 0.
+	Interrupted uint64 `json:"interrupted"`
+	Stepped     uint64 `json:"stepped"`
+
+	// Complete is the Start of the last complete round. The archive has every write that was acknowledged before.
+	Complete time.Time `json:"complete"`
+	// Restorable is the newest moment that a restore can reach, or zero.
+	Restorable time.Time `json:"restorable"`
+	// Origin is the file of the source since which no change is missing. It is empty during a gap, and Cause says why.
+	Origin string `json:"origin"`
+	Cause  string `json:"cause"`
+	// Doubt is a gap after Complete in which only the times of the changes are unknown, or nil.
+	Doubt *Gap `json:"doubt"`
+}
+
+// Catalog describes the tables and the state machines. Its fields are as in tablebackup.Changes.
+type Catalog struct {
+	Tables       []topology.Table `json:"tables"`
+	Hash         string           `json:"hash"`
+	EmptyMachine []byte           `json:"empty_machine"`
+}
+
+func (c Catalog) table(name string) *topology.Table {
+	if i := slices.IndexFunc(c.Tables, func(t topology.Table) bool { return t.Name == name }); i >= 0 {
+		return &c.Tables[i]
+	}
+	return nil
+}
+
+// partition is what the archive knows of one log.
+type partition struct {
+	Position tablebackup.Position `json:"position"`
+	// Skipped is the last round that has skipped entries. Only a later export continues with the archived ones.
+	Skipped uint64  `json:"skipped"`
+	Reading reading `json:"reading"`
+}
+
+// reading is a value that a partition's clock had between two times, when the archiver had reached the end of its log.
+type reading struct {
+	Earliest time.Time     `json:"earliest"`
+	Latest   time.Time     `json:"latest"`
+	Clock    time.Duration `json:"clock"`
+	// Idle is by how much a failover sets the clock back if no entry comes first.
+	Idle time.Duration `json:"idle"`
+}
+
+// Source is a backup file from which a restore starts.
+type Source struct {
+	File string `json:"file"`
+	// SHA256 is that of the file, in hexadecimal.
+	SHA256 string `json:"sha256"`
+	// After is the last round before the export, and Began is its Time.
+	After uint64    `json:"after"`
+	Began time.Time `json:"began"`
+	// Partitions has the indexes in the file, in ascending order. It is nil in a full backup.
+	Partitions []int `json:"partitions"`
+	// IsIncomplete means that a state machine could not take all its snapshots.
+	IsIncomplete bool `json:"is_incomplete"`
+}
+
+// IsFull reports whether the file is a full backup.
+func (s Source) IsFull() bool { return s.Partitions == nil }
+
+// sourceOf returns the index of the newest source that has a partition, or -1.
+func sourceOf(sources []Source, partition int) int {
+	for i, source := range slices.Backward(sources) {
+		if _, found := slices.BinarySearch(source.Partitions, partition); found || source.IsFull() {
+			return i
+		}
+	}
+	return -1
+}
+
+// Response is the result of one request for changes.
+type Response struct {
+	tablebackup.Changes
+	// Start and End enclose the request, by the archiver's clock as it was at the end.
+	Start, End time.Time
+	// ClockStep is by how much that clock has been set since the last round, as far as the archiver knows.
+	ClockStep time.Duration
+	// Revision bounds the revisions and the fencing tokens that the cluster has issued.
+	Revision uint64
+	// Exported is an export that has ended before Start, and that no round has taken yet, or nil.
+	Exported *Source
+}
+
+// Round is what the archive stores of a Response. It omits what the State already says, so an idle second takes about
+// 100 bytes, with any number of partitions.
+type Round struct {
+	Start     time.Time     `json:"start"`
+	End       time.Time     `json:"end"`
+	ClockStep time.Duration `json:"step,omitempty"`
+	// Version is that of the topology. It is 0 if the next request must start anew.
+	Version  uint64 `json:"version,omitempty"`
+	Revision uint64 `json:"revision,omitempty"`
+	// Interruption, unless it is empty, says why the archive needs a new full backup. It has Partitions from then on.
+	Interruption string             `json:"interruption,omitempty"`
+	Partitions   int                `json:"partitions,omitempty"`
+	Catalog      *Catalog           `json:"catalog,omitempty"`
+	Pages        []tablebackup.Page `json:"pages,omitempty"`
+	// IsComplete means that the round has reached the end of every log. Only such a round has Exported.
+	IsComplete bool    `json:"complete,omitempty"`
+	Exported   *Source `json:"exported,omitempty"`
+	// Doubt has the moments for which the times of the round's entries are too inexact, or is nil.
+	Doubt *Gap `json:"doubt,omitempty"`
+}
+
+// timeOf returns the latest time at which the write of an entry can have begun.
+func (r *Round) timeOf(page *tablebackup.Page, entry tablebackup.LogEntry) time.Time {
+	age := page.Age + max(page.Clock-entry.Clock, 0)
+	return r.End.Add(-age + age/clockRateMargin)
+}
+
+func (r *Round) readingOf(page *tablebackup.Page) reading {
+	return reading{Earliest: r.Start, Latest: r.End.Add(-page.Age), Clock: page.Clock, Idle: page.Idle}
+}
+
+// Request returns the next request for changes.
+func (s *State) Request() tablebackup.ChangesRequest {
+	request := tablebackup.ChangesRequest{Version: s.Version}
+	for _, p := range s.Partitions {
+		request.Positions = append(request.Positions, p.Position)
+	}
+	return request
+}
+
+// NextRound returns the round for the response to Request. It returns an error if the response is malformed.
+func (s *State) NextRound(response Response) (Round, error) {
+	round := Round{Start: response.Start, End: response.End, Revision: response.Revision}
+	round.ClockStep = response.ClockStep
+	if back := response.Start.Sub(s.Time); back < -clockTolerance && round.ClockStep.Abs() <= clockTolerance {
+		round.ClockStep = back // The archiver did not run at the time.
+	}
+	if round.ClockStep.Abs() <= clockTolerance {
+		round.ClockStep = 0
+	}
+	if round.Interruption = response.Interruption; round.Interruption != "" {
+		return round, nil
+	}
+	round.Version = response.Version
+	known := s.Partitions
+	if response.Partitions != len(known) || s.Rounds == 0 {
+		round.Interruption, round.Partitions = "the archive begins", response.Partitions
+		known = make([]partition, response.Partitions)
+	}
+	if c := response.Catalog; c != nil {
+		catalog := Catalog{Tables: c.Tables, Hash: c.Hash, EmptyMachine: response.EmptyMachine}
+		if !reflect.DeepEqual(catalog, s.Catalog) {
+			round.Catalog = &catalog
+		}
+	}
+	round.IsComplete = len(response.Pages) == len(known)
+	for i := range response.Pages {
+		page := &response.Pages[i]
+		isOrdered := i == 0 || response.Pages[i-1].Partition < page.Partition
+		if page.Partition < 0 || page.Partition >= len(known) || !isOrdered {
+			return Round{}, fmt.Errorf("the response has an unexpected page for partition %d", page.Partition)
+		}
+		round.IsComplete = round.IsComplete && !page.More
+		if err := round.addPage(page, known[page.Partition], s.Complete); err != nil {
+			return Round{}, fmt.Errorf("the changes of partition %d: %w", page.Partition, err)
+		}
+	}
+	if round.IsComplete {
+		round.Exported = response.Exported
+	}
+	return round, nil
+}
+
+// addPage adds a page unless it has no news. The archive had every write that was acknowledged before complete.
+func (r *Round) addPage(page *tablebackup.Page, known partition, complete time.Time) error {
+	last := known.Reading
+	drift := r.readingOf(page).Latest.Sub(last.Latest) - (page.Clock - last.Clock)
+	if page.Through == known.Position && page.Gap == "" && drift.Abs() <= clockTolerance && r.ClockStep == 0 {
+		return nil
+	}
+	r.Pages = append(r.Pages, *page)
+	last = last.before(page)
+	for entry, err := range tablebackup.UnpackLog(page.Entries) {
+		if err != nil {
+			return err
+		}
+		earliest := later(complete, last.Earliest.Add(max(entry.Clock-last.Clock, 0)))
+		if from, to := earliest.Add(MaxLoss), r.timeOf(page, entry); from.Before(to) {
+			r.Doubt = r.Doubt.including(Gap{Period: Period{From: from, To: to}, Cause: fmt.Sprintf(
+				"%s had an outage while the archiver could not read it, so the times of its changes are unknown",
+				topology.PartitionID(page.Partition))})
+		}
+	}
+	return nil
+}
+
+// before returns the reading from which the clock has advanced to the entries of the next page.
+func (r reading) before(page *tablebackup.Page) reading {
+	if page.StartsEpoch {
+		r.Clock -= r.Idle
+	}
+	r.Idle = 0
+	return r
+}
+
+// span is a period that one file of changes covers in one way.
+type span struct {
+	// Gap has an empty Cause if the period can be restored.
+	Gap
+	// IsSkipped means that the archiver's clock has jumped over the period.
+	IsSkipped bool `json:"is_skipped,omitempty"`
+	// First and Last are the rounds that have completed the start and the end of the period.
+	First uint64 `json:"first"`
+	Last  uint64 `json:"last"`
+	// Stepped, Origin and Sources are those of the State. A gap has only the first.
+	Stepped uint64   `json:"stepped,omitempty"`
+	Origin  string   `json:"origin,omitempty"`
+	Sources []Source `json:"sources,omitempty"`
+}
+
+// apply advances the state by a result of NextRound, and returns the periods that the round has decided.
+func (s *State) apply(round *Round) (decided []span) {
+	s.Rounds++
+	s.Version, s.Revision = round.Version, max(s.Revision, round.Revision)
+	if round.Catalog != nil {
+		s.Catalog = *round.Catalog
+	}
+	if round.Interruption != "" {
+		s.Interrupted, s.Sources, s.Partitions = s.Rounds, nil, make([]partition, round.Partitions)
+		s.beginGap(round.Interruption)
+	}
+	for i := range round.Pages {
+		s.applyPage(round, &round.Pages[i])
+	}
+	if round.Doubt != nil {
+		s.Doubt = s.Doubt.including(*round.Doubt)
+	}
+	if round.ClockStep != 0 {
+		decided = s.stepClock(round)
+	}
+	s.Time = round.End
+	if round.IsComplete {
+		decided = append(decided, s.complete(round)...)
+	}
+	return decided
+}
+
+func (s *State) beginGap(cause string) { s.Origin, s.Cause = "", cmp.Or(s.Cause, cause) }
+
+func (s *State) applyPage(round *Round, page *tablebackup.Page) {
+	p := &s.Partitions[page.Partition]
+	p.Position, p.Reading = page.Through, p.Reading.before(page)
+	if !page.More {
+		p.Reading = round.readingOf(page)
+	}
+	if page.Gap != "" {
+		p.Skipped = s.Rounds
+		s.beginGap(topology.PartitionID(page.Partition) + ": " + page.Gap)
+	}
+}
+
+// stepClock ends the times of the old clock. Those of the new one begin with the next complete round.
+func (s *State) stepClock(round *Round) (decided []span) {
+	if round.ClockStep > 0 && !s.Complete.IsZero() {
+		cause := fmt.Sprintf("the archiver's clock was set forward by %v", round.ClockStep.Round(time.Millisecond))
+		decided = []span{s.gap(s.Complete, round.Start, cause)}
+		decided[0].IsSkipped = true
+	}
+	s.Stepped, s.Complete, s.Doubt = s.Rounds, time.Time{}, nil
+	return decided
+}
+
+// complete decides the period since the last complete round, and then lets later ones start from a new export.
+func (s *State) complete(round *Round) (decided []span) {
+	from, to := s.Complete, round.Start
+	switch {
+	case from.IsZero() || !from.Before(to):
+	case s.Origin == "":
+		decided = append(decided, s.gap(from, to, s.Cause))
+	case s.Doubt != nil && s.Doubt.From.Before(to):
+		doubt := s.gap(s.Doubt.From, earlier(s.Doubt.To, to), s.Doubt.Cause)
+		decided = append(decided, s.restorable(from, doubt.From), doubt)
+		if doubt.To.Before(to) {
+			decided = append(decided, s.restorable(doubt.To, to))
+		}
+	default:
+		decided = append(decided, s.restorable(from, to))
+	}
+	s.Complete = later(from, to)
+	if s.Doubt != nil && s.Doubt.To.After(s.Complete) { // The round itself was slow.
+		s.Doubt = &Gap{Period: Period{From: later(s.Doubt.From, s.Complete), To: s.Doubt.To}, Cause: s.Doubt.Cause}
+	} else {
+		s.Doubt = nil
+	}
+	if round.Exported != nil && round.Exported.After >= s.Interrupted {
+		s.addSource(*round.Exported)
+		if s.Origin != "" && s.Doubt == nil {
+			decided = append(decided, s.restorable(to, to))
+		}
+	}
+	return decided
+}
+
+func (s *State) gap(from, to time.Time, cause string) span {
+	gap := Gap{Period: Period{From: from, To: to}, Cause: cause}
+	return span{Gap: gap, First: s.Rounds, Last: s.Rounds, Stepped: s.Stepped}
+}
+
+func (s *State) restorable(from, to time.Time) span {
+	result := s.gap(from, to, "")
+	result.Origin, result.Sources = s.Origin, s.Sources
+	s.Restorable = to
+	return result
+}
+
+// addSource ends the gap unless a partition has skipped entries during the export.
+func (s *State) addSource(added Source) {
+	all := append(slices.Clone(s.Sources), added)
+	if added.IsFull() {
+		all = []Source{added}
+	}
+	isNeeded := make([]bool, len(all))
+	for index := range s.Partitions {
+		isNeeded[sourceOf(all, index)] = true
+	}
+	s.Sources = nil // The spans share the old slice.
+	for i, source := range all {
+		if isNeeded[i] || source.IsFull() { // A full backup also has the settings, the custom data and the store.
+			s.Sources = append(s.Sources, source)
+		}
+	}
+	if len(s.partitionsWithoutSource()) == 0 {
+		s.Origin, s.Cause = cmp.Or(s.Origin, added.File), ""
+	}
+}
+
+func (s *State) partitionsWithoutSource() (indexes []int) {
+	for index, p := range s.Partitions {
+		if i := sourceOf(s.Sources, index); i < 0 || s.Sources[i].After < p.Skipped {
+			indexes = append(indexes, index)
+		}
+	}
+	return indexes
+}
+
+const (
+	// fullBackupInterval bounds the changes that a restore must read, and lets the operator delete files by age.
+	fullBackupInterval = 24 * time.Hour
+	// incompleteBackupInterval applies while a state machine cannot be restored from the sources.
+	incompleteBackupInterval = time.Hour
+)
+
+// NeededExport returns the export that should start now, without its file, or nil. The last round must be complete, so
+// that the archive has a position in every log.
+func (s *State) NeededExport() *Source {
+	needed := &Source{After: s.Rounds, Began: s.Time}
+	if len(s.Sources) == 0 {
+		return needed
+	}
+	age := s.Time.Sub(s.Sources[0].Began).Abs() // The clock may have been set back.
+	isIncomplete := slices.ContainsFunc(s.Sources, func(source Source) bool { return source.IsIncomplete })
+	lacking := s.partitionsWithoutSource()
+	switch {
+	case len(lacking) > 0 && len(lacking) < len(s.Partitions):
+		needed.Partitions = lacking // That ends the gap sooner than a full backup, even if one is due.
+		return needed
+	case len(lacking) > 0 || age >= fullBackupInterval || (isIncomplete && age >= incompleteBackupInterval):
+		return needed
+	}
+	return nil
+}
+
+func earlier(a, b time.Time) time.Time {
+	if b.Before(a) {
+		return b
+	}
+	return a
+}
+
+func later(a, b time.Time) time.Time {
+	if b.After(a) {
+		return b
+	}
+	return a
+}
+
+// fits reports whether apply can take a round from a file.
+func (s *State) fits(round *Round) bool {
+	count := len(s.Partitions)
+	if round.Interruption != "" {
+		count = round.Partitions
+	}
+	isOutside := func(page tablebackup.Page) bool { return page.Partition < 0 || page.Partition >= count }
+	lacksFullBackup := round.Exported != nil && !round.Exported.IsFull() && len(s.Sources) == 0 &&
+		round.Exported.After >= s.Interrupted
+	return 0 <= count && count <= maxPartitions && !slices.ContainsFunc(round.Pages, isOutside) && !lacksFullBackup
+}
+
+// maxPartitions is more than any cluster has. It bounds the memory for a malformed file.
+const maxPartitions = 1 << 20
