@@ -690,6 +690,7 @@ paths:
     post:
       security: [{token: []}]
       summary: Export one chunk of the application data, for a backup
+      description: '"clusterkit backup --follow" also builds two cursors itself. One that starts with "partitions:" begins an export of only some partitions. One that starts with "changes:" has a position in the log of each partition, and its only chunk has the changes that follow.'
       requestBody:
         content:
           application/json:

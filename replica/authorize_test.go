@@ -139,10 +139,12 @@ func TestRoles_CoverEveryOperation(t *testing.T) {
 		runAPI(t, config, func(l *apiLab) {
 			tenant := l.dialAs("tenant")
 			l.checkTenant(l.ctx, tenant)
-			_, err := tenant.numbers.raw.Send(l.ctx, "", &protocol.Request{Op: protocol.OpExport})
-			wantError(l.T, err, ErrDenied)
+			for _, op := range []protocol.Op{protocol.OpExport, protocol.OpReadLog} {
+				_, err := tenant.numbers.raw.Send(l.ctx, "", &protocol.Request{Op: op})
+				wantError(l.T, err, ErrDenied)
+			}
 			must(l.T, l.dialAs("operator").texts.Set(l.ctx, "any", "text"))
-			err = l.dial().texts.Set(l.ctx, "any", "text")
+			err := l.dial().texts.Set(l.ctx, "any", "text")
 			wantError(l.T, err, ErrDenied)
 		})
 	})

@@ -55,7 +55,7 @@ func (l *deployLab) dialStock() *Table[int] {
 	return stock
 }
 
-func (l *deployLab) operate(command fsm.Command) {
+func (l *apiLab) operate(command fsm.Command) {
 	l.T.Helper()
 	must(l.T, tablehost.Of(l.kit(1)).Operate(l.ctx, command))
 }

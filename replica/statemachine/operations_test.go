@@ -484,7 +484,7 @@ func TestDial_ObeysTheRoleOfTheClient(t *testing.T) {
 				{Op: protocol.OpGet, Keys: []protocol.Key{key}},
 				{Op: protocol.OpScan, Range: protocol.Range{Table: machineName, Prefix: "own/"}},
 			}
-			for kind := protocol.LogResults; kind <= protocol.LogBase; kind++ {
+			for kind := protocol.LogResults; kind <= protocol.LogReplay; kind++ {
 				calls := []protocol.Call{{ID: table.DB().Router().NewCallID()}}
 				write := protocol.Write{Scope: key, Calls: calls, Log: protocol.LogChange{Kind: kind}}
 				requests = append(requests, &protocol.Request{Op: protocol.OpWrite, Write: write})

@@ -19,3 +19,12 @@ func TestCommandLog_MatchesTheGoldenFile(t *testing.T) {
 	}
 	golden.Binary(t, "testdata/v1-command-log.golden", entries...)
 }
+
+func TestCommandLog_MatchesTheGoldenFileOfAReplay(t *testing.T) {
+	t.Parallel()
+	log := Layout{InitialPartitions: 4, Partitions: 4, Buckets: 256}.CommandLog(1, "ledger")
+	var entry Builder
+	entry.Reset(Clocks{WallClock: 7}, 900, nil)
+	log.AddChange(&entry, "", &protocol.LogChange{Kind: protocol.LogReplay, Data: []byte("\x05\x03one\x09\x03two")})
+	golden.Binary(t, "testdata/v1-command-log-replay.golden", entry.Finish())
+}

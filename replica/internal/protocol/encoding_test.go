@@ -22,7 +22,8 @@ import (
 var optionalFields = map[string][]Op{
 	"Range":    {OpScan, OpChanges},
 	"Filter":   {OpChanges},
-	"After":    {OpWatchKey, OpGetStale, OpScan, OpChanges},
+	"After":    {OpWatchKey, OpGetStale, OpScan, OpChanges, OpReadLog},
+	"Through":  {OpReadLog},
 	"Revision": {OpWatchKey},
 	"NoWait":   {OpWatchKey, OpScan, OpChanges},
 	"Write":    {OpWrite, OpMethod},
@@ -121,7 +122,7 @@ func checkRoundTrip(t rapid.TB, want, got message) {
 
 func TestRequest_EveryFieldSurvivesARoundTrip(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
-		for op := OpGet; op <= OpWatchQuery; op++ {
+		for op := OpGet; op <= OpReadLog; op++ {
 			checkRoundTrip(t, newRequest(op, randomSource(t)), newRequest(OpMethod, counter()))
 		}
 	})
@@ -134,7 +135,7 @@ func TestResponse_EveryFieldSurvivesARoundTrip(t *testing.T) {
 // samples returns a response, and a request for each operation.
 func samples() []message {
 	messages := []message{newResponse(counter())}
-	for op := OpGet; op <= OpWatchQuery; op++ {
+	for op := OpGet; op <= OpReadLog; op++ {
 		messages = append(messages, newRequest(op, counter()))
 	}
 	return messages

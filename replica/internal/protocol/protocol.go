@@ -155,8 +155,6 @@ type Request struct {
 	Write    Write
 	Method   Method
 	Export   Export
-	// Through, unless it is zero, is the Position of the primary's StatusCompacted. An OpReadLog ends there.
-	Through replog.Position
 	// NoWait makes OpWatchKey and OpChanges respond immediately, even if they have no records.
 	NoWait bool
 	// ValueLimit, unless it is 0, makes OpGet and OpGetStale respond with StatusTooLarge instead of a value
@@ -167,6 +165,8 @@ type Request struct {
 	LockID uint64
 	// Priority is for OpGetForUpdate.
 	Priority Priority
+	// Through, unless it is zero, is the Position of the primary's StatusCompacted. An OpReadLog ends there.
+	Through replog.Position
 }
 
 // Range selects the keys of a table that start with Prefix and are not less than Start.

@@ -113,8 +113,12 @@ func TestValidate_RejectsMalformedRequests(t *testing.T) {
 		op     Op
 		damage func(r *Request)
 	}{
-		"no operation":           {OpGet, func(r *Request) { r.Op = 0 }},
-		"unknown operation":      {OpGet, func(r *Request) { r.Op = OpWatchQuery + 1 }},
+		"no operation":      {OpGet, func(r *Request) { r.Op = 0 }},
+		"unknown operation": {OpGet, func(r *Request) { r.Op = OpReadLog + 1 }},
+		"truncated replay": {OpWrite, func(r *Request) {
+			r.Write.Reads, r.Write.Mutations, r.Write.Scope.Table = nil, nil, "m"
+			r.Write.Log = LogChange{Kind: LogReplay, Data: []byte{1, 5}}
+		}},
 		"NUL in a table":         {OpGet, func(r *Request) { r.Keys[0].Table = "a\x00" }},
 		"NUL in a scanned table": {OpScan, func(r *Request) { r.Range.Table = "\x00" }},
 		"update without a key":   {OpGetForUpdate, func(r *Request) { r.Keys = nil }},
