@@ -55,6 +55,7 @@ type archiver struct {
 	lastEnd, lastEndElapsed time.Time
 	// failingSince is when the rounds have begun to fail or to miss partitions, and reported is when that was logged.
 	failingSince, reported time.Time
+	lastGapEnd             time.Time
 	hasWarnedOfClock       bool
 	hasNotedStore          bool
 
@@ -329,7 +330,8 @@ func (a *archiver) reportRound(round *archive.Round, wasInGap bool, gaps []archi
 		}
 	}
 	for _, gap := range gaps {
-		if !wasInGap && state.Origin != "" && round.ClockStep == 0 {
+		isReported := wasInGap || state.Origin == "" || round.ClockStep != 0 || gap.From.Equal(a.lastGapEnd)
+		if a.lastGapEnd = gap.To; !isReported {
 			a.logger.Warn("the archive has a gap",
 				"from", archive.FormatTime(gap.From), "to", archive.FormatTime(gap.To), "cause", gap.Cause)
 			a.metrics.gaps.Inc()

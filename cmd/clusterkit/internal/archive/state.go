@@ -292,11 +292,22 @@ func (s *State) applyPage(round *Round, page *tablebackup.Page) {
 }
 
 // stepClock ends the times of the old clock. Those of the new one begin with the next complete round.
+//
+// Suppose that the clock is set back by 60 s between the rounds at 100 s and 101 s. The old clock may have shown up to
+// 101 s, and the new one may have begun at 40 s. Each gets a gap for that second, so that a reader finds all times from
+// 40 s to 101 s twice.
 func (s *State) stepClock(round *Round) (decided []span) {
-	if round.ClockStep > 0 && !s.Complete.IsZero() {
-		cause := fmt.Sprintf("the archiver's clock was set forward by %v", round.ClockStep.Round(time.Millisecond))
-		decided = []span{s.gap(s.Complete, round.Start, cause)}
+	from, step := s.Complete, round.ClockStep
+	switch {
+	case from.IsZero():
+	case step > 0:
+		cause := fmt.Sprintf("the archiver's clock was set forward by %v", step.Round(time.Millisecond))
+		decided = []span{s.gap(from, round.Start, cause)}
 		decided[0].IsSkipped = true
+	default:
+		cause := fmt.Sprintf("the archiver's clock was set back by %v", -step.Round(time.Millisecond))
+		decided = []span{s.gap(from, round.End.Add(-step), cause), s.gap(from.Add(step), round.Start, cause)}
+		decided[1].Stepped = s.Rounds
 	}
 	s.Stepped, s.Complete, s.Doubt = s.Rounds, time.Time{}, nil
 	return decided
@@ -311,8 +322,10 @@ func (s *State) complete(round *Round) (decided []span) {
 		decided = append(decided, s.gap(from, to, s.Cause))
 	case s.Doubt != nil && s.Doubt.From.Before(to):
 		doubt := s.gap(s.Doubt.From, earlier(s.Doubt.To, to), s.Doubt.Cause)
-		decided = append(decided, s.restorable(from, doubt.From), doubt)
-		if doubt.To.Before(to) {
+		if from.Before(doubt.From) {
+			decided = append(decided, s.restorable(from, doubt.From))
+		}
+		if decided = append(decided, doubt); doubt.To.Before(to) {
 			decided = append(decided, s.restorable(doubt.To, to))
 		}
 	default:
