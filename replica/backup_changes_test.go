@@ -139,7 +139,11 @@ func TestChanges_HaveNoGapAfterAFailover(t *testing.T) {
 }
 
 func TestChanges_ComeFromAFollowerIfThePrimaryWasJustCopied(t *testing.T) {
-	runAPI(t, apiConfig{}, func(l *apiLab) {
+	runAPI(t, apiConfig{options: NodeOptions{RetainBytes: 1 << 20}}, func(l *apiLab) {
+		// A new replica gets a snapshot only if the log no longer starts at the first entry.
+		for i := range 200 {
+			must(l.T, l.on(1).blobs.Set(l.ctx, fmt.Sprint("filler-", i), make([]byte, 20<<10)))
+		}
 		r := newChangeReader(l.T, l.on(1).numbers.service)
 		stopAndCheck := l.startCounting(l.on(1), 50*time.Millisecond)
 		time.Sleep(time.Second)
@@ -165,7 +169,8 @@ func TestChanges_ReportAGapIfNoLogReachesBack(t *testing.T) {
 		}
 		must(l.T, a.blobs.Delete(l.ctx, "busy"))
 		r.catchUp(a.blobs.service)
-		if got := r.changes["blobs/busy"]; len(r.gaps) != 1 || len(got) != 1 || got[0].Kind != tablebackup.ChangeDelete {
+		got := r.changes["blobs/busy"]
+		if len(r.gaps) != 1 || len(got) != 1 || got[0].Kind != tablebackup.ChangeDelete {
 			l.T.Errorf("got %+v and the gaps %q, want the delete", got, r.gaps)
 		}
 	})

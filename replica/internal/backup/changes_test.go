@@ -37,7 +37,8 @@ func TestFindInterruption_NamesOnlyWhatNoLogDescribes(t *testing.T) {
 			Tables: []*topology.Table{{Name: "stock", RestoredAt: test.restoredAt}},
 		}
 		known := tablebackup.ChangesRequest{Version: 70, Positions: make([]tablebackup.Position, 2)}
-		if got := findInterruption(cluster, known); !strings.Contains(got, test.want) || (got == "") != (test.want == "") {
+		got := findInterruption(cluster, known)
+		if !strings.Contains(got, test.want) || (got == "") != (test.want == "") {
 			t.Errorf("%s: got %q, want %q", name, got, test.want)
 		}
 	}

@@ -72,7 +72,8 @@ type round struct {
 // readRound reads the page after each position. It omits the partitions that do not respond in time.
 func readRound(ctx context.Context, r *router.Router, positions []tablebackup.Position) roundResult {
 	state := round{router: r, positions: positions, silent: make(map[string]bool)}
-	postponed := state.readAll(ctx, rand.Perm(len(positions)), true)
+	order := rand.Perm(len(positions)) //#nosec G404 -- it only has to be fair
+	postponed := state.readAll(ctx, order, true)
 	state.readAll(ctx, postponed, false)
 	return state.result
 }

@@ -145,7 +145,8 @@ func TestReadLog_ReportsCommandsUntilOneIsRemoved(t *testing.T) {
 			t.Errorf("got %+v, want more after %v", response, beforeRemoval)
 		}
 		response, changes = n.readLog(logAfter(beforeRemoval))
-		if response.Message != gapRemovedCommands || response.Position != n.logEnd() || response.More || changes != nil {
+		isGap := response.Message == gapRemovedCommands && response.Position == n.logEnd()
+		if !isGap || response.More || changes != nil {
 			t.Errorf("got %+v and %+v, want a gap up to %v", response, changes, n.logEnd())
 		}
 	}
