@@ -163,3 +163,27 @@ func wantError(t *testing.T, err error, parts ...string) {
 		}
 	}
 }
+
+// A new primary continues from the clock of the last entry. That must not make the times of its own entries doubtful.
+func TestArchive_HandoverOfIdlePartitionsCausesNoGap(t *testing.T) {
+	inParallelBubble(t, func(t *testing.T) {
+		d := newDepot(t, 3, depotPartitions, func(d *depot) { d.isForwarded = true })
+		d.startArchiver()
+		d.awaitArchive()
+		time.Sleep(30 * time.Second)
+		d.isUnplugged.Store(true) // The node behind the port is gone before the next round.
+		mustSucceed(t, d.Stop(0))
+		time.Sleep(5 * time.Second)
+		for i := range 20 {
+			mustSucceed(t, d.app().stock.Set(t.Context(), fmt.Sprint(i), i))
+		}
+		d.stopArchiver()
+		d.isUnplugged.Store(false)
+		mustSucceed(t, d.Start(0))
+		d.startArchiver()
+		d.awaitArchive()
+		if gaps := d.mustVerify().Gaps; len(gaps) > 0 {
+			t.Errorf("got the gaps %+v", gaps)
+		}
+	})
+}

@@ -110,9 +110,8 @@ type Page struct {
 	// Clock is a value that the partition's clock had at least Age before the node responded, and after the request.
 	Clock time.Duration `json:"clock"`
 	Age   time.Duration `json:"age,omitempty"`
-	// Idle is by how much Clock has advanced since the last entry of the log. A failover would set it back by that.
-	Idle time.Duration `json:"idle,omitempty"`
-	// StartsEpoch means that such a failover has directly followed the reader's position.
+	// StartsEpoch means that a new epoch directly follows the reader's position. It has set the partition's clock back to
+	// that of the last entry.
 	StartsEpoch bool `json:"starts_epoch,omitempty"`
 	// Entries is the result of a LogPacker.
 	Entries []byte `json:"entries,omitempty"`

@@ -151,7 +151,7 @@ func readPage(ctx context.Context, r *router.Router, shard router.Shard, after r
 		response.More = response.Message == ""
 	}
 	page.Through, page.More = tablebackup.Position(response.Position), response.More
-	page.Gap, page.Entries = response.Message, response.Result
+	page.Gap, page.Entries, page.StartsEpoch = response.Message, response.Result, response.ReadIndex != 0
 	return page, tableerr.FromResponse(&response)
 }
 

@@ -108,7 +108,8 @@ const (
 	// Result has the changes in the form of tablebackup.LogPacker. The response also has Clock, and the Position at
 	// which to continue. More means that Position is not the end of the log. A Message says why no log describes the
 	// changes up to Position. The response is StatusCompacted if the replica's log starts later than After. It then
-	// has Clock too, and Position is the end of the log.
+	// has Clock too, and Position is the end of the log. ReadIndex is After.Index+1 if that entry begins an epoch, and
+	// otherwise 0.
 	//
 	// With Through, the request may go to any replica, and the response has no Clock.
 	OpReadLog

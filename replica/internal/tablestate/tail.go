@@ -123,12 +123,15 @@ type LoggedChange struct {
 	MachineVersion int
 }
 
-// Read calls visit for the changes of whole entries, oldest first, until the page is full. It sets Position, More and
-// Message in the response of the OpReadLog.
+// Read calls visit for the changes of whole entries, oldest first, until the page is full. It sets Position, More,
+// ReadIndex and Message in the response of the OpReadLog.
 //
 // A page ends before an entry that removes commands. The next page is then a gap, because no change describes that.
 func (t *Tail) Read(response *protocol.Response, visit func(LoggedChange)) {
 	var changes []LoggedChange
+	if first := t.entries[0]; len(first.Data) == 0 {
+		response.ReadIndex = first.Index
+	}
 	size := 0
 	for i, entry := range t.entries {
 		var removesCommands bool

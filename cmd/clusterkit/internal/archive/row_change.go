@@ -25,6 +25,8 @@ type RowChange struct {
 	Old, New *tablebackup.Entry
 	// Revision is that of the write. It rises with each write to the same hash tag, or to the same key without a tag.
 	Revision uint64
+	// OldRevision is that of the row's previous change. It is 0 if a backup has that change.
+	OldRevision uint64
 	// TransactionTables has the table of each change that the same write has made to keys with the same hash tag,
 	// including this one. An expiry is a transaction of its own, although it may share its revision with others.
 	TransactionTables []string
@@ -222,7 +224,7 @@ func (l *lister) applyEntry(
 			listed := RowChange{
 				Time: at, Table: tables[change.Table], Key: change.Key, Kind: change.Kind, Revision: change.Revision,
 				Old: old.rowAt(entry.Clock), New: stored.rowAt(entry.Clock),
-				TransactionTables: transactions[transactionOf(change)],
+				OldRevision: old.Revision, TransactionTables: transactions[transactionOf(change)],
 			}
 			if listed.Old != nil || change.Kind != tablebackup.ChangeExpire { // An export omits an overdue row.
 				changes = append(changes, listed)

@@ -69,6 +69,8 @@ type partition struct {
 	// Skipped is the last round that has skipped entries. Only a later export continues with the archived ones.
 	Skipped uint64  `json:"skipped"`
 	Reading reading `json:"reading"`
+	// LoggedClock is no less than the clock of the entry at Position.
+	LoggedClock time.Duration `json:"logged_clock"`
 }
 
 // reading is a value that a partition's clock had between two times, when the archiver had reached the end of its log.
@@ -76,8 +78,6 @@ type reading struct {
 	Earliest time.Time     `json:"earliest"`
 	Latest   time.Time     `json:"latest"`
 	Clock    time.Duration `json:"clock"`
-	// Idle is by how much a failover sets the clock back if no entry comes first.
-	Idle time.Duration `json:"idle"`
 }
 
 // Source is a backup file from which a restore starts.
@@ -148,7 +148,7 @@ func (r *Round) timeOf(page *tablebackup.Page, entry tablebackup.LogEntry) time.
 }
 
 func (r *Round) readingOf(page *tablebackup.Page) reading {
-	return reading{Earliest: r.Start, Latest: r.End.Add(-page.Age), Clock: page.Clock, Idle: page.Idle}
+	return reading{Earliest: r.Start, Latest: r.End.Add(-page.Age), Clock: page.Clock}
 }
 
 // Request returns the next request for changes.
@@ -211,7 +211,7 @@ func (r *Round) addPage(page *tablebackup.Page, known partition, complete time.T
 		return nil
 	}
 	r.Pages = append(r.Pages, *page)
-	last = last.before(page)
+	last = known.readingBefore(page, complete)
 	for entry, err := range tablebackup.UnpackLog(page.Entries) {
 		if err != nil {
 			return err
@@ -226,13 +226,16 @@ func (r *Round) addPage(page *tablebackup.Page, known partition, complete time.T
 	return nil
 }
 
-// before returns the reading from which the clock has advanced to the entries of the next page.
-func (r reading) before(page *tablebackup.Page) reading {
+// readingBefore returns the reading from which the clock has advanced to the entries of the next page.
+//
+// Suppose that a partition has been idle for a minute when its primary changes. The new one continues from the clock
+// of the last entry, so the next entries would seem to be a minute older than they are. It has done so after the last
+// complete round, which would otherwise have had the start of its epoch.
+func (p partition) readingBefore(page *tablebackup.Page, complete time.Time) reading {
 	if page.StartsEpoch {
-		r.Clock -= r.Idle
+		p.Reading.Earliest, p.Reading.Clock = later(p.Reading.Earliest, complete), p.LoggedClock
 	}
-	r.Idle = 0
-	return r
+	return p.Reading
 }
 
 // span is a period that one file of changes covers in one way.
@@ -281,7 +284,10 @@ func (s *State) beginGap(cause string) { s.Origin, s.Cause = "", cmp.Or(s.Cause,
 
 func (s *State) applyPage(round *Round, page *tablebackup.Page) {
 	p := &s.Partitions[page.Partition]
-	p.Position, p.Reading = page.Through, p.Reading.before(page)
+	p.Reading = p.readingBefore(page, s.Complete)
+	if page.Through != p.Position {
+		p.Position, p.LoggedClock = page.Through, page.Clock
+	}
 	if !page.More {
 		p.Reading = round.readingOf(page)
 	}
