@@ -718,9 +718,12 @@ paths:
     post:
       security: [{token: []}]
       summary: Restore one chunk of a backup, into the same or another cluster
+      description: With revert in the place of data, the request reads or conditionally writes rows for "clusterkit table revert". The contents of revert may change in any release.
       requestBody: {required: true, content: {application/json: {schema: {$ref: "#/components/schemas/Piece"}}}}
       responses:
-        "200": {$ref: "#/components/responses/Done"}
+        "200":
+          description: The topology version after a chunk, or the response to revert
+          content: {application/json: {schema: {type: object, properties: {version: {type: integer}, revert: {type: object}}}}}
         "400": {$ref: "#/components/responses/Error"}
         "404": {$ref: "#/components/responses/Error"}
         "501": {$ref: "#/components/responses/Error"}
@@ -1120,6 +1123,7 @@ components:
       properties:
         store: {type: string, description: "replica, or empty if the program has no tables"}
         data: {description: "Data in a format that the store defines."}
+        revert: {type: object, description: "A request of a revert. Only POST /backup takes it"}
         next: {type: string, description: The cursor of the next chunk}
         revision: {type: integer, description: "Bounds the fencing tokens that the cluster has issued. Pass it to /backup/begin"}
         version: {type: integer, description: "The node's topology version. Send it in the header Clusterkit-Min-Version of later requests, so that a node with older settings or custom data responds with 503"}

@@ -1,12 +1,31 @@
 package lock
 
 import (
+	"encoding/json"
 	"testing"
 
+	"github.com/skshohagmiah/clusterkit/internal/codec"
 	"github.com/skshohagmiah/clusterkit/internal/testutil/golden"
+	"github.com/skshohagmiah/clusterkit/internal/topology"
 	"github.com/skshohagmiah/clusterkit/replica"
 	"github.com/skshohagmiah/clusterkit/replica/lock/internal/queue"
+	"github.com/skshohagmiah/clusterkit/replica/tablebackup"
 )
+
+// A node refuses to revert a lock, and knows its table only by the recorded format.
+func TestFormat_KeepsARevertAway(t *testing.T) {
+	typed, err := codec.For[queue.Queue](nil)
+	if err != nil {
+		t.Fatal(err)
+	}
+	record := topology.Table{Name: "mutexes"}
+	if err := json.Unmarshal(typed.Schema(), &record.Format); err != nil {
+		t.Fatal(err)
+	}
+	if err := tablebackup.CheckRevertible(&record); err == nil {
+		t.Errorf("a revert accepts the format %v", record.Format)
+	}
+}
 
 func TestFormat_IsUnchanged(t *testing.T) {
 	member := queue.Member{Cluster: "cluster", Node: "node", Registration: 1}

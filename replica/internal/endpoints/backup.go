@@ -77,14 +77,19 @@ func encodeChunk(chunk backupChunk) ([]byte, error) {
 	return fmt.Appendf(bytes.TrimSuffix(envelope, []byte("}")), `,"data":%s}`, data), err
 }
 
-// importBackup serves POST /backup. Each request counts as one chunk toward the client's byte limit.
+// importBackup serves POST /backup, for a restore or a revert. Each request counts as one chunk toward the client's
+// byte limit.
 func (s server) importBackup(w http.ResponseWriter, r *http.Request) error {
 	release, err := ckhttp.ReserveBytes(access.FromContext(r.Context()), maxBackupChunkBytes)
 	if err != nil {
 		return err
 	}
 	defer release()
-	var chunk backupChunk
+	var chunk struct {
+		backupChunk
+		// Revert is a tablebackup.RevertRequest, which takes the place of Data.
+		Revert json.RawMessage `json:"revert"`
+	}
 	if err := ckhttp.DecodeJSON(w, r, &chunk, maxBackupChunkBytes); err != nil {
 		return err
 	}
@@ -94,5 +99,15 @@ func (s server) importBackup(w http.ResponseWriter, r *http.Request) error {
 	}
 	// The error only means that the ResponseWriter has no deadline.
 	_ = http.NewResponseController(w).SetWriteDeadline(time.Now().Add(importTimeout))
-	return s.handler.WriteOperationResult(w, s.tables.Import(r.Context(), chunk.Data))
+	if chunk.Revert == nil {
+		return s.handler.WriteOperationResult(w, s.tables.Import(r.Context(), chunk.Data))
+	}
+	if chunk.Data != nil {
+		return fmt.Errorf("%w: the request has both data and revert: send one of them", topology.ErrInvalid)
+	}
+	response, err := s.tables.Revert(r.Context(), chunk.Revert)
+	if err != nil {
+		return err
+	}
+	return ckhttp.WriteOK(w, map[string]json.RawMessage{"revert": response})
 }

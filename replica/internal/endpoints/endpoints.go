@@ -31,6 +31,7 @@ type Tables interface {
 	Verify(ctx context.Context, progress func(tableapi.VerifyReport)) (tableapi.VerifyReport, error)
 	Export(ctx context.Context, cursor string) (chunk json.RawMessage, next string, err error)
 	Import(ctx context.Context, chunk json.RawMessage) error
+	Revert(ctx context.Context, request json.RawMessage) (response json.RawMessage, err error)
 }
 
 // server has the functions that serve the endpoints.

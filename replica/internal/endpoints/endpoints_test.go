@@ -98,6 +98,10 @@ func (f *fakeTables) Export(context.Context, string) (json.RawMessage, string, e
 
 func (f *fakeTables) Import(context.Context, json.RawMessage) error { return f.record("import") }
 
+func (f *fakeTables) Revert(context.Context, json.RawMessage) (json.RawMessage, error) {
+	return json.RawMessage("{}"), f.record("revert")
+}
+
 var anyone = ckhttp.Access{AllowAnyone: true}
 
 func newHandler(tables Tables, a ckhttp.Access) *ckhttp.Handler {

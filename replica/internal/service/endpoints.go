@@ -44,6 +44,14 @@ func (s *Service) Import(ctx context.Context, chunk json.RawMessage) error {
 	return s.backups.Import(ctx, chunk)
 }
 
+// Revert reads or conditionally writes rows for "clusterkit table revert". It may be repeated.
+func (s *Service) Revert(ctx context.Context, request json.RawMessage) (json.RawMessage, error) {
+	if !s.running.Load() {
+		return nil, errNotStarted
+	}
+	return s.backups.Revert(ctx, request)
+}
+
 // TableReport returns the response of GET /tables. The caller may modify only its Tables.
 func (s *Service) TableReport(ctx context.Context) (tableapi.TableReport, error) {
 	if !s.running.Load() {
