@@ -31,6 +31,7 @@ type tableCmd struct {
 	Scan   tableScanCmd   `cmd:"" help:"Print keys and values in key order."`
 	Copy   tableCopyCmd   `cmd:"" help:"Copy the keys that a table lacks from another table."`
 	Watch  tableWatchCmd  `cmd:"" help:"Stream the changes of a key or of a prefix."`
+	Revert tableRevertCmd `cmd:"" help:"Take back the changes that \"table changes\" has listed."`
 
 	Describe tableDescribeCmd `cmd:"" help:"Show the codec, type, options and size of a table, and the nodes that declare it."`
 	Alter    tableAlterCmd    `cmd:"" help:"Change the recorded options of a table."`
