@@ -24,14 +24,15 @@ const (
 
 // tableCmd groups the commands for the tables of package replica.
 type tableCmd struct {
-	List   tableListCmd   `cmd:"" help:"List the tables with their size, request rate and latency."`
-	Get    tableGetCmd    `cmd:"" help:"Print the value of a key."`
-	Put    tablePutCmd    `cmd:"" help:"Write the value of a key."`
-	Delete tableDeleteCmd `cmd:"" help:"Delete a key, or all keys with a prefix."`
-	Scan   tableScanCmd   `cmd:"" help:"Print keys and values in key order."`
-	Copy   tableCopyCmd   `cmd:"" help:"Copy the keys that a table lacks from another table."`
-	Watch  tableWatchCmd  `cmd:"" help:"Stream the changes of a key or of a prefix."`
-	Revert tableRevertCmd `cmd:"" help:"Take back the changes that \"table changes\" has listed."`
+	List    tableListCmd    `cmd:"" help:"List the tables with their size, request rate and latency."`
+	Get     tableGetCmd     `cmd:"" help:"Print the value of a key."`
+	Put     tablePutCmd     `cmd:"" help:"Write the value of a key."`
+	Delete  tableDeleteCmd  `cmd:"" help:"Delete a key, or all keys with a prefix."`
+	Scan    tableScanCmd    `cmd:"" help:"Print keys and values in key order."`
+	Copy    tableCopyCmd    `cmd:"" help:"Copy the keys that a table lacks from another table."`
+	Watch   tableWatchCmd   `cmd:"" help:"Stream the changes of a key or of a prefix."`
+	Changes tableChangesCmd `cmd:"" help:"List the changes of a period from an archive, with their old values."`
+	Revert  tableRevertCmd  `cmd:"" help:"Take back the changes that \"table changes\" has listed."`
 
 	Describe tableDescribeCmd `cmd:"" help:"Show the codec, type, options and size of a table, and the nodes that declare it."`
 	Alter    tableAlterCmd    `cmd:"" help:"Change the recorded options of a table."`

@@ -14,6 +14,7 @@ import (
 
 // RowChange is a change to one row, with the row before and after it.
 type RowChange struct {
+	ClusterID string
 	// Time is by the archiver's clock. The write began no later than that.
 	Time time.Time
 	// Table is the catalog's record at that time. It must not be modified.
@@ -112,8 +113,9 @@ type lister struct {
 	known map[string]bool
 	visit func(RowChange) error
 
-	sources []Source
-	rows    *scratch
+	clusterID string
+	sources   []Source
+	rows      *scratch
 	// snapshotIndexes has the entry up to which the sources have each partition.
 	snapshotIndexes map[int]uint64
 }
@@ -123,7 +125,7 @@ func (l *lister) list(ctx context.Context, x *Index, r run, read SourceReader) (
 		return err
 	}
 	defer l.rows.close()
-	l.sources, l.snapshotIndexes = r.first.Sources, make(map[int]uint64)
+	l.clusterID, l.sources, l.snapshotIndexes = r.first.file.ClusterID, r.first.Sources, make(map[int]uint64)
 	for i := range l.sources {
 		if err := l.loadSource(i, read); err != nil {
 			return err
@@ -224,7 +226,7 @@ func (l *lister) applyEntry(
 			listed := RowChange{
 				Time: at, Table: tables[change.Table], Key: change.Key, Kind: change.Kind, Revision: change.Revision,
 				Old: old.rowAt(entry.Clock), New: stored.rowAt(entry.Clock),
-				OldRevision: old.Revision, TransactionTables: transactions[transactionOf(change)],
+				ClusterID: l.clusterID, OldRevision: old.Revision, TransactionTables: transactions[transactionOf(change)],
 			}
 			if listed.Old != nil || change.Kind != tablebackup.ChangeExpire { // An export omits an overdue row.
 				changes = append(changes, listed)

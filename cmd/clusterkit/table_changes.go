@@ -1,0 +1,92 @@
+package main
+
+import (
+	"bufio"
+	"cmp"
+	"errors"
+	"fmt"
+	"maps"
+	"slices"
+
+	"github.com/skshohagmiah/clusterkit/cmd/clusterkit/internal/archive"
+	"github.com/skshohagmiah/clusterkit/cmd/clusterkit/internal/revert"
+)
+
+// tableChangesCmd lists changes from an archive. It contacts no node.
+type tableChangesCmd struct {
+	Dir    string   `arg:"" help:"Directory of \"clusterkit backup --follow\"."`
+	Tables []string `arg:"" name:"table" help:"Name of the table. Name all tables that share its transactions."`
+	Since  timeFlag `required:"" placeholder:"TIME" help:"Start of the period: '10m ago', or a time with its zone such as 2027-01-04T14:03:00Z."`
+	Until  timeFlag `placeholder:"TIME" help:"End of the period, or latest for the end of the archive. Default: now."`
+}
+
+// Help implements kong.HelpProvider.
+func (*tableChangesCmd) Help() string {
+	return "The command prints one line of JSON for each change, oldest first, with its time, key, old value and new " +
+		`value. Filter the lines with grep or jq, and pass them to "clusterkit table revert". The field "transaction" ` +
+		`names the write, and "changes" counts the rows that it has changed in all tables.` + "\n\n" +
+		"If the archive lacks a part of the period, the command lists the rest, names the gap, and exits with " +
+		"status 3. It reads the full backup before the period, so the directory TMPDIR needs room for the tables."
+}
+
+// Run prints the changes, and then the gaps.
+func (c *tableChangesCmd) Run(e *env) error {
+	index, err := openArchive(c.Dir)
+	if err != nil {
+		return err
+	}
+	period, err := c.period(e, index)
+	if err != nil {
+		return err
+	}
+	out := bufio.NewWriter(e.stdout)
+	var formatter revert.Formatter
+	unlisted := make(map[string]bool)
+	ignoreHeader, ignoreStore := func(backupHeader) error { return nil }, func(backupChunk) error { return nil }
+	read := sourceReader(index, ignoreHeader, ignoreStore)
+	gaps, err := index.RowChanges(e.ctx, c.Tables, period, read, func(change archive.RowChange) error {
+		for _, table := range change.TransactionTables {
+			if !slices.Contains(c.Tables, table) {
+				unlisted[table] = true
+			}
+		}
+		formatter.ClusterID = change.ClusterID
+		_, err := out.Write(formatter.FormatLine(change))
+		return err
+	})
+	if err := cmp.Or(err, out.Flush()); err != nil {
+		return err
+	}
+	if len(unlisted) > 0 {
+		safePrintf(e.stderr, "Some of these transactions have also changed the tables %q. To revert them, list those too.\n",
+			slices.Sorted(maps.Keys(unlisted)))
+	}
+	for _, gap := range gaps {
+		safePrintf(e.stderr, "Changes from %s to %s may be missing: %s.\n",
+			archive.FormatTime(gap.From), archive.FormatTime(gap.To), gap.Cause)
+	}
+	if len(gaps) > 0 {
+		return exitError{code: exitIncomplete, error: errors.New("the list is incomplete, because the archive has a gap")}
+	}
+	return nil
+}
+
+func (c *tableChangesCmd) period(e *env, index *archive.Index) (period archive.Period, err error) {
+	now, latest := e.now(), index.Timeline().Latest
+	if period.From, err = c.Since.resolve(now, latest); err != nil {
+		return period, err
+	}
+	if period.To = now; c.Until.isSet() {
+		if period.To, err = c.Until.resolve(now, latest); err != nil {
+			return period, err
+		}
+	}
+	if period.To.Before(period.From) {
+		return period, fmt.Errorf("the period from %s to %s ends before it starts: check --since, --until and their zones",
+			archive.FormatTime(period.From), archive.FormatTime(period.To))
+	}
+	if period.To.After(now) {
+		period.To = now // No change can be missing from the future.
+	}
+	return period, nil
+}
