@@ -164,10 +164,12 @@ func (d *depot) client() batchClient {
 // now is the archiver's clock.
 func (d *depot) now() time.Time { return time.Now().Add(time.Duration(d.clockOffset.Load())) }
 
-func (d *depot) startArchiver() {
+func (d *depot) startArchiver() { d.startArchiverWith(d.client()) }
+
+func (d *depot) startArchiverWith(client batchClient) {
 	ctx, cancel := context.WithCancel(context.Background())
 	var running sync.WaitGroup
-	command := &backupCmd{batchClient: d.client(), Follow: d.dir}
+	command := &backupCmd{batchClient: client, Follow: d.dir}
 	running.Go(func() {
 		if err := command.Run(&env{ctx: ctx, stderr: &d.log, now: d.now}); err != nil {
 			d.t.Errorf("the archiver has failed: %v", err)

@@ -50,7 +50,6 @@ func (c *tableChangesCmd) Run(e *env) error {
 				unlisted[table] = true
 			}
 		}
-		formatter.ClusterID = change.ClusterID
 		_, err := out.Write(formatter.FormatLine(change))
 		return err
 	})

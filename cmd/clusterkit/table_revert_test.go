@@ -39,6 +39,8 @@ type warehouse struct {
 	t         *testing.T
 	formatter revert.Formatter
 	lines     bytes.Buffer
+	// listedCluster, unless it is empty, is the cluster that listDelete names.
+	listedCluster string
 	// onWrite, unless it is nil, runs before each request that writes. If it returns true, the response is lost.
 	onWrite func() (losesResponse bool)
 }
@@ -103,7 +105,7 @@ func (w *warehouse) damage(tag string, edits ...edit) {
 			tables = append(tables, e.table)
 			changes = append(changes, archive.RowChange{
 				Table: w.record(e.table), Key: []byte(e.key),
-				Old: edit{value: old.Value}.entry(old.TTL), New: e.entry(0),
+				OldRevision: old.Revision, Old: edit{value: old.Value}.entry(old.TTL), New: e.entry(0),
 			})
 		}
 		return nil
@@ -118,7 +120,7 @@ func (w *warehouse) damage(tag string, edits ...edit) {
 func (w *warehouse) listDelete(record *topology.Table, key, value string, transactionTables ...string) {
 	w.lines.Write(w.formatter.FormatLine(archive.RowChange{
 		Table: record, Key: []byte(key), Old: edit{value: value}.entry(0), Revision: 1,
-		TransactionTables: transactionTables,
+		ClusterID: w.listedCluster, TransactionTables: transactionTables,
 	}))
 }
 
@@ -339,12 +341,12 @@ func TestTableRevert_RefusesBeforeAnyChange(t *testing.T) {
 				w.listDelete(w.record("stock"), "{k}", "v", "stock", "orders")
 			},
 			"from cluster staging": func() {
-				w.formatter.ClusterID = "staging"
+				w.listedCluster = "staging"
 				w.listDelete(w.record("stock"), "k", "v", "stock")
 			},
 		} {
 			w.lines.Reset()
-			w.formatter = revert.Formatter{}
+			w.listedCluster = ""
 			w.listDelete(w.record("stock"), "first", "v", "stock")
 			list()
 			for _, dryRun := range []bool{true, false} {

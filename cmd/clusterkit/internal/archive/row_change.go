@@ -14,6 +14,7 @@ import (
 
 // RowChange is a change to one row, with the row before and after it.
 type RowChange struct {
+	// ClusterID is that of the cluster in which the change was made.
 	ClusterID string
 	// Time is by the archiver's clock. The write began no later than that.
 	Time time.Time

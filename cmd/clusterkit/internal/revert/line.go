@@ -36,34 +36,25 @@ type line struct {
 }
 
 // Formatter turns changes into lines. The zero value is ready to use. It is not safe for concurrent use.
-//
-// Give it every change of a row in a period, oldest first. It remembers the last revision of each row, and puts that in
-// the row's next line, so that a revert notices if a filter has removed a line in between.
 type Formatter struct {
-	// ClusterID, unless it is empty, makes a revert refuse the lines in another cluster.
-	ClusterID string
-
-	revisions map[rowID]uint64
 	// displays caches the result of newDisplay, by table name.
 	displays map[string]display
 }
 
 // FormatLine returns one line of JSON with its newline. It has only printable characters. The caller owns it.
 func (f *Formatter) FormatLine(change archive.RowChange) []byte {
-	if f.revisions == nil {
-		f.revisions, f.displays = make(map[rowID]uint64), make(map[string]display)
+	if f.displays == nil {
+		f.displays = make(map[string]display)
 	}
 	table := change.Table.Name
 	if f.displays[table].record != change.Table {
 		f.displays[table] = newDisplay(change.Table)
 	}
-	row := rowID{table: table, key: string(change.Key)}
 	u := undo{
-		ClusterID: f.ClusterID, Table: table, FormatID: change.Table.FormatID, Key: change.Key,
-		Revision: change.Revision, Previous: f.revisions[row], IsExpiry: change.Kind == tablebackup.ChangeExpire,
+		ClusterID: change.ClusterID, Table: table, FormatID: change.Table.FormatID, Key: change.Key,
+		Revision: change.Revision, Previous: change.OldRevision, IsExpiry: change.Kind == tablebackup.ChangeExpire,
 		Transaction: countTables(change.TransactionTables),
 	}
-	f.revisions[row] = change.Revision
 	if old := change.Old; old != nil {
 		u.Old = &oldRow{
 			Value: old.Value, TTL: old.TTL, Remaining: old.Remaining, Deadline: old.Deadline,
@@ -74,7 +65,8 @@ func (f *Formatter) FormatLine(change archive.RowChange) []byte {
 		u.NewHash = tablebackup.HashValue(change.New.Value)
 	}
 	l := line{
-		Time: change.Time.UTC().Format(timeLayout), Table: table, Key: string([]rune(row.key)), Op: u.op(),
+		Time: change.Time.UTC().Format(timeLayout), Table: table, Op: u.op(),
+		Key: string([]rune(string(change.Key))),
 		Old: f.displays[table].show(change.Old), New: f.displays[table].show(change.New),
 		Transaction: u.transactionID().String(), Changes: len(change.TransactionTables),
 	}

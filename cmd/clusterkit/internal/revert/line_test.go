@@ -57,20 +57,23 @@ func format(change archive.RowChange) string { return string(new(Formatter).Form
 // An operator may keep lines in a file while the CLI is upgraded.
 func TestLine_IsUnchanged(t *testing.T) {
 	t.Parallel()
-	f := Formatter{ClusterID: "c1"}
+	var f Formatter
 	change := update(t, nil, item{7}, item{0})
+	change.ClusterID = "c1"
 	seven, zero := change.Old, change.New
 	zero.TTL, zero.Remaining, zero.Deadline, zero.InheritsTTL = time.Hour, time.Minute, 5, true
 	var lines []byte
 	add := func(kind tablebackup.ChangeKind, before, after *tablebackup.Entry) {
 		change.Kind, change.Old, change.New = kind, before, after
 		lines = append(lines, f.FormatLine(change)...)
+		change.OldRevision = change.Revision
 		change.Revision++
 	}
 	add(tablebackup.ChangePut, seven, zero)
 	add(tablebackup.ChangeExpire, zero, nil)
 	add(tablebackup.ChangePut, nil, seven)
 	change.Key, change.TransactionTables = []byte("{shop}\xff"), []string{"stock", "orders", "stock"}
+	change.OldRevision = 0
 	add(tablebackup.ChangeDelete, seven, nil)
 	_, err := Parse(golden.Format(t, "testdata/v1-lines.golden", lines))
 	mustSucceed(t, err)

@@ -34,8 +34,10 @@ type modelWrite struct {
 
 // model is a cluster with one table, and an operator who lists exactly its bad writes.
 type model struct {
-	rows      map[string]modelRow
-	revision  uint64
+	rows     map[string]modelRow
+	revision uint64
+	// revisions has that of each key's last change, even if that has deleted it.
+	revisions map[string]uint64
 	history   []modelWrite
 	formatter Formatter
 	lines     []string
@@ -43,7 +45,9 @@ type model struct {
 	rowWrites int
 }
 
-func newModel() *model { return &model{rows: make(map[string]modelRow)} }
+func newModel() *model {
+	return &model{rows: make(map[string]modelRow), revisions: make(map[string]uint64)}
+}
 
 func (m *model) get(key string) string {
 	if row, exists := m.rows[key]; exists {
@@ -73,8 +77,10 @@ func (m *model) commit(isBad bool, values map[string]string) {
 		write.before[key] = m.get(key)
 		line := m.formatter.FormatLine(archive.RowChange{
 			Table: modelTable, Key: []byte(key), Old: entryOf(m.get(key)), New: entryOf(values[key]),
-			Revision: m.revision, TransactionTables: slices.Repeat([]string{"stock"}, len(write.after)),
+			Revision: m.revision, OldRevision: m.revisions[key],
+			TransactionTables: slices.Repeat([]string{"stock"}, len(write.after)),
 		})
+		m.revisions[key] = m.revision
 		if isBad {
 			m.lines = append(m.lines, string(line))
 		}
