@@ -141,7 +141,7 @@ step_redis() { ## examples/redis on real processes; needs redis-server
 	in_modules examples run_tests -count=1 -tags redis ./redis
 }
 
-step_alerts() { ## the alert rules, and the manual's three hosts with their monitoring; needs Prometheus and HAProxy
+step_alerts() { ## the alert rules, and the manual's hosts, monitoring and backups; needs Prometheus, HAProxy, jq, rsync
 	need_prometheus
 	need_haproxy
 	promtool check config deploy/monitoring/prometheus.yml

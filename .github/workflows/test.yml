@@ -26,7 +26,7 @@ jobs:
           go-version-file: go.mod
           cache-dependency-path: "**/go.sum"
       - run: make test
-      - run: sudo apt-get update && sudo apt-get install -y redis-server prometheus haproxy
+      - run: sudo apt-get update && sudo apt-get install -y redis-server prometheus haproxy jq rsync
       - run: scripts/test.sh system race redis alerts
       - run: TIMING=false scripts/test.sh peers gin sqlite upgrade cross install release-check
 

@@ -24,7 +24,7 @@ import (
 func TestManual_ThreeHostsServeAndAreMonitored(t *testing.T) {
 	const page = "three-hosts.md"
 	r := newReader(t, needPrograms(t, 5*time.Minute, *haproxy, *prometheus))
-	program := r.buildProgram()
+	program := r.buildProgram(strings.NewReplacer())
 
 	generate := r.codeBlock(page, "1. Create the secret")
 	if strings.ContainsAny(generate, "\n;&|") {
@@ -145,12 +145,13 @@ func (r *reader) codeBlock(page, heading string) string {
 	return r.find(page, heading, "(?s)```\\w+\n(.*?)\n```")
 }
 
-// buildProgram compiles the program of getting started. It does so in this module, whose packages Go has compiled
-// already; internal/repotest follows that page in a new one.
-func (r *reader) buildProgram() (binary string) {
+// buildProgram compiles the program of getting started, with some changes. It does so in this module, whose packages
+// Go has compiled already; internal/repotest follows that page in a new one.
+func (r *reader) buildProgram(changes *strings.Replacer) (binary string) {
 	r.t.Helper()
 	binary = filepath.Join(r.t.TempDir(), "visits")
-	must(r.t, os.WriteFile(binary+".go", []byte(r.codeBlock("getting-started.md", "Write the service")), 0o600))
+	source := changes.Replace(r.codeBlock("getting-started.md", "Write the service"))
+	must(r.t, os.WriteFile(binary+".go", []byte(source), 0o600))
 	build := exec.CommandContext(r.ctx, "go", "build", "-ldflags=-w", "-o", binary, binary+".go")
 	if output, err := build.CombinedOutput(); err != nil {
 		r.t.Fatalf("build the program of getting started: %v\n%s", err, output)

@@ -27,6 +27,9 @@ var guarantees = map[string][]string{
 		"TestRepair_BringsAFailedWriteToAllReplicas", "TestRepair_WaitsUntilThePartitionCanSpareTheFollower",
 		"TestRandomFaults",
 	},
+	"A restore to a moment has no later write": {
+		"TestArchive_RestoresRandomMomentsThroughEvents", "TestArchive_RefusesADamagedOrMissingFileBeforeAnyChange",
+	},
 	"A stalled log stalls no work of a node.": {
 		"TestLogger_StallDelaysOneCallerAndDropsTheExcess", "TestStalledLog_MetricCountsTheDroppedRecords",
 		"TestMatrix",
