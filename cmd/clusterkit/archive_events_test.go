@@ -164,7 +164,7 @@ func wantError(t *testing.T, err error, parts ...string) {
 	}
 }
 
-// A new primary continues from the clock of the last entry. That must not make the times of its own entries doubtful.
+// A new primary continues from the clock of the last entry. That must not make the times of its own entries uncertain.
 func TestArchive_HandoverOfIdlePartitionsCausesNoGap(t *testing.T) {
 	inParallelBubble(t, func(t *testing.T) {
 		d := newDepot(t, 3, depotPartitions, func(d *depot) { d.isForwarded = true })

@@ -57,7 +57,7 @@ type mergedPartition struct {
 	snapshots map[string]tablebackup.Snapshot
 }
 
-// clockAt returns the partition's clock at the moment. In doubt it is early, which lets no key expire too soon.
+// clockAt returns the partition's clock at the moment. If that is uncertain, it is early, which lets no key expire too soon.
 func (p *mergedPartition) clockAt(moment time.Time) time.Duration {
 	if p.after.Latest.IsZero() {
 		return max(p.lastClock, p.before.Clock+moment.Sub(p.before.Latest))

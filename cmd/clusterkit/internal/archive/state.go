@@ -45,8 +45,8 @@ type State struct {
 	// Origin is the file of the source since which no change is missing. It is empty during a gap, and Cause says why.
 	Origin string `json:"origin"`
 	Cause  string `json:"cause"`
-	// Doubt is a gap after Complete in which only the times of the changes are unknown, or nil.
-	Doubt *Gap `json:"doubt"`
+	// Uncertain is a gap after Complete in which only the times of the changes are unknown, or nil.
+	Uncertain *Gap `json:"uncertain"`
 }
 
 // Catalog describes the tables and the state machines. Its fields are as in tablebackup.Changes.
@@ -125,8 +125,8 @@ type Response struct {
 type Round struct {
 	Start     time.Time     `json:"start"`
 	End       time.Time     `json:"end"`
-	ClockStep time.Duration `json:"step,omitempty"`
-	// Version is that of the topology. It is 0 if the next request must start anew.
+	ClockStep time.Duration `json:"clock_step,omitempty"`
+	// Version is that of the topology. It is 0 if the next request must ask where the logs end.
 	Version  uint64 `json:"version,omitempty"`
 	Revision uint64 `json:"revision,omitempty"`
 	// Interruption, unless it is empty, says why the archive needs a new full backup. It has Partitions from then on.
@@ -135,10 +135,10 @@ type Round struct {
 	Catalog      *Catalog           `json:"catalog,omitempty"`
 	Pages        []tablebackup.Page `json:"pages,omitempty"`
 	// IsComplete means that the round has reached the end of every log. Only such a round has Exported.
-	IsComplete bool    `json:"complete,omitempty"`
+	IsComplete bool    `json:"is_complete,omitempty"`
 	Exported   *Source `json:"exported,omitempty"`
-	// Doubt has the moments for which the times of the round's entries are too inexact, or is nil.
-	Doubt *Gap `json:"doubt,omitempty"`
+	// Uncertain has the moments for which the times of the round's entries are too inexact, or is nil.
+	Uncertain *Gap `json:"uncertain,omitempty"`
 }
 
 // timeOf returns the latest time at which the write of an entry can have begun.
@@ -218,7 +218,7 @@ func (r *Round) addPage(page *tablebackup.Page, known partition, complete time.T
 		}
 		earliest := later(complete, last.Earliest.Add(max(entry.Clock-last.Clock, 0)))
 		if from, to := earliest.Add(MaxLoss), r.timeOf(page, entry); from.Before(to) {
-			r.Doubt = r.Doubt.including(Gap{Period: Period{From: from, To: to}, Cause: fmt.Sprintf(
+			r.Uncertain = r.Uncertain.including(Gap{Period: Period{From: from, To: to}, Cause: fmt.Sprintf(
 				"%s had an outage while the archiver could not read it, so the times of its changes are unknown",
 				topology.PartitionID(page.Partition))})
 		}
@@ -267,8 +267,8 @@ func (s *State) apply(round *Round) (decided []span) {
 	for i := range round.Pages {
 		s.applyPage(round, &round.Pages[i])
 	}
-	if round.Doubt != nil {
-		s.Doubt = s.Doubt.including(*round.Doubt)
+	if round.Uncertain != nil {
+		s.Uncertain = s.Uncertain.including(*round.Uncertain)
 	}
 	if round.ClockStep != 0 {
 		decided = s.stepClock(round)
@@ -315,7 +315,7 @@ func (s *State) stepClock(round *Round) (decided []span) {
 		decided = []span{s.gap(from, round.End.Add(-step), cause), s.gap(from.Add(step), round.Start, cause)}
 		decided[1].Stepped = s.Rounds
 	}
-	s.Stepped, s.Complete, s.Doubt = s.Rounds, time.Time{}, nil
+	s.Stepped, s.Complete, s.Uncertain = s.Rounds, time.Time{}, nil
 	return decided
 }
 
@@ -326,26 +326,26 @@ func (s *State) complete(round *Round) (decided []span) {
 	case from.IsZero() || !from.Before(to):
 	case s.Origin == "":
 		decided = append(decided, s.gap(from, to, s.Cause))
-	case s.Doubt != nil && s.Doubt.From.Before(to):
-		doubt := s.gap(s.Doubt.From, earlier(s.Doubt.To, to), s.Doubt.Cause)
-		if from.Before(doubt.From) {
-			decided = append(decided, s.restorable(from, doubt.From))
+	case s.Uncertain != nil && s.Uncertain.From.Before(to):
+		uncertain := s.gap(s.Uncertain.From, earlier(s.Uncertain.To, to), s.Uncertain.Cause)
+		if from.Before(uncertain.From) {
+			decided = append(decided, s.restorable(from, uncertain.From))
 		}
-		if decided = append(decided, doubt); doubt.To.Before(to) {
-			decided = append(decided, s.restorable(doubt.To, to))
+		if decided = append(decided, uncertain); uncertain.To.Before(to) {
+			decided = append(decided, s.restorable(uncertain.To, to))
 		}
 	default:
 		decided = append(decided, s.restorable(from, to))
 	}
 	s.Complete = later(from, to)
-	if s.Doubt != nil && s.Doubt.To.After(s.Complete) { // The round itself was slow.
-		s.Doubt = &Gap{Period: Period{From: later(s.Doubt.From, s.Complete), To: s.Doubt.To}, Cause: s.Doubt.Cause}
+	if s.Uncertain != nil && s.Uncertain.To.After(s.Complete) { // The round itself was slow.
+		s.Uncertain = &Gap{Period: Period{From: later(s.Uncertain.From, s.Complete), To: s.Uncertain.To}, Cause: s.Uncertain.Cause}
 	} else {
-		s.Doubt = nil
+		s.Uncertain = nil
 	}
 	if round.Exported != nil && round.Exported.After >= s.Interrupted {
 		s.addSource(*round.Exported)
-		if s.Origin != "" && s.Doubt == nil {
+		if s.Origin != "" && s.Uncertain == nil {
 			decided = append(decided, s.restorable(to, to))
 		}
 	}
