@@ -239,7 +239,8 @@ func TestArchive_ExportsOnlyThePartitionWithAGap(t *testing.T) {
 		target.wantStock(want)
 
 		changes, stderr, err := d.listChanges(since, at, "stock")
-		if exit, _ := errors.AsType[exitError](err); exit.code != exitIncomplete || fmt.Sprint(changes) != "[create {busy}new - 2 of 1]" {
+		exit, _ := errors.AsType[exitError](err)
+		if exit.code != exitIncomplete || fmt.Sprint(changes) != "[create {busy}new - 2 of 1]" {
 			t.Errorf("got the changes %v and the error %v", changes, err)
 		}
 		wantContains(t, "the messages", stderr, "may be missing: partition-")
@@ -334,7 +335,9 @@ func TestArchive_RefusesADamagedOrMissingFileBeforeAnyChange(t *testing.T) {
 				content[len(content)/2] ^= 1
 				return os.WriteFile(path, content, 0o600)
 			},
-			"is damaged (": func(path string, content []byte) error { return os.Truncate(path, int64(len(content)-20)) },
+			"is damaged (": func(path string, content []byte) error {
+				return os.Truncate(path, int64(len(content)-20))
+			},
 		}
 		for _, path := range []string{middle, full} {
 			for want, cause := range faults {
@@ -344,7 +347,8 @@ func TestArchive_RefusesADamagedOrMissingFileBeforeAnyChange(t *testing.T) {
 				wantError(t, err, filepath.Base(path)+" "+want)
 				d.wantStock(map[string]int{"a": 3})
 				verified, err := d.verify()
-				if err == nil || inPeriods(verified.Periods, late) || inPeriods(verified.Periods, early) != (path == middle) {
+				hasEarly, hasLate := inPeriods(verified.Periods, early), inPeriods(verified.Periods, late)
+				if err == nil || hasLate || hasEarly != (path == middle) {
 					t.Errorf("%s %s: got %+v and the error %v", path, want, verified, err)
 				}
 				mustSucceed(t, os.WriteFile(path, content, 0o600))

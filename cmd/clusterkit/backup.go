@@ -71,8 +71,8 @@ type exportPage struct {
 
 // Validate implements kong.Validatable.
 func (c *backupCmd) Validate(parsed *kong.Context) error {
-	hasFollow := slices.ContainsFunc(parsed.Path, func(p *kong.Path) bool { return p.Flag != nil && p.Flag.Name == "follow" })
-	if c.Follow == "" && (hasFollow || c.MetricsAddr != "") {
+	isFollow := func(p *kong.Path) bool { return p.Flag != nil && p.Flag.Name == "follow" }
+	if c.Follow == "" && (slices.ContainsFunc(parsed.Path, isFollow) || c.MetricsAddr != "") {
 		return errors.New("the directory of the archive is missing: pass --follow DIR")
 	}
 	return nil

@@ -57,7 +57,8 @@ func (c *tableChangesCmd) Run(e *env) error {
 		return err
 	}
 	if len(unlisted) > 0 {
-		safePrintf(e.stderr, "Some of these transactions have also changed the tables %q. To revert them, list those too.\n",
+		safePrintf(e.stderr,
+			"Some of these transactions have also changed the tables %q. To revert them, list those too.\n",
 			slices.Sorted(maps.Keys(unlisted)))
 	}
 	for _, gap := range gaps {
@@ -65,7 +66,8 @@ func (c *tableChangesCmd) Run(e *env) error {
 			archive.FormatTime(gap.From), archive.FormatTime(gap.To), gap.Cause)
 	}
 	if len(gaps) > 0 {
-		return exitError{code: exitIncomplete, error: errors.New("the list is incomplete, because the archive has a gap")}
+		err := errors.New("the list may be incomplete, because the archive has a gap")
+		return exitError{code: exitIncomplete, error: err}
 	}
 	return nil
 }
@@ -81,7 +83,8 @@ func (c *tableChangesCmd) period(e *env, index *archive.Index) (period archive.P
 		}
 	}
 	if period.To.Before(period.From) {
-		return period, fmt.Errorf("the period from %s to %s ends before it starts: check --since, --until and their zones",
+		return period, fmt.Errorf(
+			"the period from %s to %s ends before it starts: check --since, --until and their zones",
 			archive.FormatTime(period.From), archive.FormatTime(period.To))
 	}
 	if period.To.After(now) {

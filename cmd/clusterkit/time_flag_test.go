@@ -11,8 +11,8 @@ func TestTimeFlag_TakesOnlyUnambiguousTimes(t *testing.T) {
 	now, latest := want.Add(70*time.Minute), func() (time.Time, error) { return want, nil }
 	for _, text := range []string{
 		"2027-01-04T14:03:00Z", "2027-01-04T14:03:00.000Z", "2027-01-04T15:03:00+01:00", "2027-01-04T14:03Z",
-		"2027-01-04 15:03:00 +0100", "2027-01-04 09:03:00-05", "2027-01-04 14:03:00 UTC", "2027-01-04 14:03:00 +0000 UTC",
-		"1h10m ago", "70m  ago", "latest",
+		"2027-01-04 15:03:00 +0100", "2027-01-04 09:03:00-05", "2027-01-04 14:03:00 UTC",
+		"2027-01-04 14:03:00 +0000 UTC", "1h10m ago", "70m  ago", "latest",
 	} {
 		var flag timeFlag
 		mustSucceed(t, flag.UnmarshalText([]byte(text)))

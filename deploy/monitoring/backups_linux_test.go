@@ -132,7 +132,8 @@ func (s *priceService) block(heading, language string) string {
 }
 
 func (s *priceService) withOwnPaths(commands string) string {
-	return strings.NewReplacer("/mnt/offsite", filepath.Join(s.dir, "offsite"), printedDeploy, s.deploy).Replace(commands)
+	offsite := filepath.Join(s.dir, "offsite")
+	return strings.NewReplacer("/mnt/offsite", offsite, printedDeploy, s.deploy).Replace(commands)
 }
 
 // startArchiver runs the first command of the page.

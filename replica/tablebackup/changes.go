@@ -81,8 +81,8 @@ type Changes struct {
 	Version uint64 `json:"version"`
 	// Partitions is the number of partitions in that version.
 	Partitions int `json:"partitions"`
-	// Interruption, unless it is empty, names a split, a drop or a restore since the request's version. No log describes
-	// those, so the reader needs a new backup. The response then has no pages.
+	// Interruption, unless it is empty, names a split, a drop or a restore since the request's version. No log
+	// describes those, so the reader needs a new backup. The response then has no pages.
 	Interruption string `json:"interruption,omitempty"`
 	// Catalog has the Tables and the Hash of that version. It is nil if the version is that of the request.
 	Catalog *Catalog `json:"catalog,omitempty"`
@@ -104,14 +104,14 @@ type Page struct {
 	// More means that the log has later entries. Otherwise the changes up to Through include every write that was
 	// acknowledged before the request.
 	More bool `json:"more,omitempty"`
-	// Gap, unless it is empty, says why the changes up to Through are missing. The page then has no Entries, and Through
-	// is the end of the log. The same holds for a reader without a position.
+	// Gap, unless it is empty, says why the changes up to Through are missing. The page then has no Entries, and
+	// Through is the end of the log. The same holds for a reader without a position.
 	Gap string `json:"gap,omitempty"`
 	// Clock is a value that the partition's clock had at least Age before the node responded, and after the request.
 	Clock time.Duration `json:"clock"`
 	Age   time.Duration `json:"age,omitempty"`
-	// StartsEpoch means that a new epoch directly follows the reader's position. It has set the partition's clock back to
-	// that of the last entry.
+	// StartsEpoch means that a new epoch directly follows the reader's position. It has set the partition's clock back
+	// to that of the last entry.
 	StartsEpoch bool `json:"starts_epoch,omitempty"`
 	// Entries is the result of a LogPacker.
 	Entries []byte `json:"entries,omitempty"`

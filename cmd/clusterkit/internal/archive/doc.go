@@ -1,7 +1,7 @@
 // Package archive writes and reads the directory of "clusterkit backup --follow".
 //
-// Suppose that the archiver takes a full backup from 3:00 to 3:05. All the while, it asks the primaries once a second for
-// the entries that their logs have gained, and appends each such [Round] to a file. To restore 14:03:07, the CLI
+// Suppose that the archiver takes a full backup from 3:00 to 3:05. All the while, it asks the primaries once a second
+// for the entries that their logs have gained, and appends each such [Round] to a file. To restore 14:03:07, the CLI
 // merges that backup with the entries up to that time, and gets an ordinary backup. The directory looks like this:
 //
 //	20270104T030000Z-5c1f09aa.backup.gz       a full backup, which "clusterkit restore" also takes by itself

@@ -1,8 +1,8 @@
 package archive
 
-// A file of changes is the line "clusterkit archive 1", and then frames: a header, the rounds, and a summary. A frame is
-// the length and the CRC-32C of a record, as two big-endian 32-bit numbers, and that record in CBOR, compressed with S2.
-// The file ends with the length of its last frame, so that a reader finds the summary without reading the rounds.
+// A file of changes is the line "clusterkit archive 1", and then frames: a header, the rounds, and a summary. A frame
+// is the length and the CRC-32C of a record, as two big-endian 32-bit numbers, and that record in CBOR, compressed with
+// S2. The file ends with the length of its last frame, so that a reader finds the summary without reading the rounds.
 //
 // An open file has no summary yet, and its last frame may be incomplete.
 
@@ -63,20 +63,25 @@ type record struct {
 	Summary *summary `json:"summary,omitempty"`
 }
 
-type header struct {
+// label says where a file of changes belongs.
+type label struct {
 	// Name is that of the file, without openSuffix. Previous is that of the file with the rounds before, or "".
-	Name      string `json:"name"`
-	Previous  string `json:"previous"`
+	Name     string `json:"name"`
+	Previous string `json:"previous"`
+	// Archive is the name of the archive's first file. Only within one archive do the numbers of rounds show an order.
+	Archive   string `json:"archive"`
 	ClusterID string `json:"cluster_id"`
+}
+
+type header struct {
+	label
 	// State is that before the first round.
 	State State `json:"state"`
 }
 
 // summary describes a file of changes. It follows from the header and the rounds.
 type summary struct {
-	Name      string `json:"name"`
-	Previous  string `json:"previous"`
-	ClusterID string `json:"cluster_id"`
+	label
 	// The file has the rounds that follow After, up to Last.
 	After uint64 `json:"after"`
 	Last  uint64 `json:"last"`
@@ -84,7 +89,7 @@ type summary struct {
 }
 
 func (h *header) summary() summary {
-	return summary{Name: h.Name, Previous: h.Previous, ClusterID: h.ClusterID, After: h.State.Rounds, Last: h.State.Rounds}
+	return summary{label: h.label, After: h.State.Rounds, Last: h.State.Rounds}
 }
 
 // addRound adds the spans of the next round. It joins those that differ only in their times.
@@ -106,7 +111,8 @@ func (s span) continuesWith(next span) bool {
 		}
 		return s.Sources[len(s.Sources)-1].File
 	}
-	return s.To.Equal(next.From) && s.Cause == next.Cause && s.Stepped == next.Stepped && newestFile(s) == newestFile(next)
+	return s.To.Equal(next.From) && s.Cause == next.Cause && s.Stepped == next.Stepped &&
+		newestFile(s) == newestFile(next)
 }
 
 var (
@@ -212,7 +218,8 @@ func (f *changesFile) next() (r record, _ error) {
 		return r, fmt.Errorf("read %s: %w", f.name, err)
 	}
 	size, err := s2.DecodedLen(compressed)
-	if crc32.Checksum(compressed, castagnoli) != binary.BigEndian.Uint32(prefix[4:]) || err != nil || size > maxRecordBytes {
+	isIntact := crc32.Checksum(compressed, castagnoli) == binary.BigEndian.Uint32(prefix[4:])
+	if !isIntact || err != nil || size > maxRecordBytes {
 		return r, damaged(f.name, "a checksum does not match")
 	}
 	encoded, err := s2.Decode(nil, compressed)

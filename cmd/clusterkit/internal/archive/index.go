@@ -27,12 +27,18 @@ type Index struct {
 
 // Open reads the summaries in a directory. It returns an error if that has no archive, or one of another version.
 func Open(dir string) (*Index, error) {
+	x, err := readIndex(dir)
+	if err == nil && len(x.files)+len(x.damage) == 0 {
+		return nil, fmt.Errorf(`%s has no archive: give the directory of "clusterkit backup --follow"`, dir)
+	}
+	return x, err
+}
+
+// readIndex is Open for a directory that may be empty.
+func readIndex(dir string) (*Index, error) {
 	names, err := listChanges(dir)
 	if err != nil {
 		return nil, err
-	}
-	if len(names) == 0 {
-		return nil, fmt.Errorf(`%s has no archive: give the directory of "clusterkit backup --follow"`, dir)
 	}
 	x := &Index{dir: dir, files: make(map[string]summary), damage: make(map[string]error)}
 	for _, name := range names {
@@ -48,6 +54,18 @@ func Open(dir string) (*Index, error) {
 		}
 	}
 	return x, nil
+}
+
+// newestArchive returns the files of the archive that has the latest name, newest first. Their rounds give that order,
+// because their names have the times of a clock that may have been set back.
+func (x *Index) newestArchive() (files []summary) {
+	for _, name := range slices.Backward(slices.Sorted(maps.Keys(x.files))) {
+		if file := x.files[name]; len(files) == 0 || file.Archive == files[0].Archive {
+			files = append(files, file)
+		}
+	}
+	slices.SortStableFunc(files, func(a, b summary) int { return cmp.Compare(b.Last, a.Last) })
+	return files
 }
 
 func (x *Index) hasOpen(name string) bool { return exists(filepath.Join(x.dir, name+openSuffix)) }
@@ -215,6 +233,8 @@ type Timeline struct {
 	LacksFile bool `json:"lacks_file"`
 
 	spans []placedSpan
+	// latest ends with the newest moment that can be restored. It is nil if there is none.
+	latest *placedSpan
 	// repeated has the times that the archive has twice.
 	repeated []Period
 }
@@ -230,6 +250,7 @@ func (x *Index) Timeline() *Timeline {
 			restorable = append(restorable, s.Period)
 		}
 	}
+	t.latest = latestSpan(t.spans)
 	slices.Sort(t.ClusterIDs)
 	t.ClusterIDs, t.repeated, restorable = slices.Compact(t.ClusterIDs), repeatedTimes(t.spans), union(restorable)
 	for _, repeated := range t.repeated {
@@ -247,6 +268,26 @@ func (x *Index) Timeline() *Timeline {
 		}
 	}
 	return t
+}
+
+// latestSpan returns the restorable span that ends last, or nil. Within an archive, the last setting of the clock
+// counts before the time, which may have been far ahead.
+func latestSpan(spans []placedSpan) (latest *placedSpan) {
+	byArchive := make(map[string]*placedSpan)
+	for i := range spans {
+		s := &spans[i]
+		known := byArchive[s.file.Archive]
+		isNewer := known == nil || cmp.Or(cmp.Compare(s.Stepped, known.Stepped), s.To.Compare(known.To)) > 0
+		if s.Cause == "" && isNewer {
+			byArchive[s.file.Archive] = s
+		}
+	}
+	for _, archive := range slices.Sorted(maps.Keys(byArchive)) {
+		if s := byArchive[archive]; latest == nil || s.To.After(latest.To) {
+			latest = s
+		}
+	}
+	return latest
 }
 
 // repeatedTimes returns the times that two clusters share, or two settings of the archiver's clock.
@@ -289,10 +330,11 @@ func (t *Timeline) explain(p Period) (cause string, lacksFile bool) {
 	return cmp.Or(cause, "the archive has no changes from that time"), lacksFile
 }
 
-// Latest returns the newest moment that can be restored, or an error if there is none.
+// Latest returns the newest moment that can be restored, or an error if there is none. It is the end of the last
+// period, unless the archiver's clock was set back. Index.Moment accepts exactly this time even if it is in no period.
 func (t *Timeline) Latest() (time.Time, error) {
-	if len(t.Periods) > 0 {
-		return t.Periods[len(t.Periods)-1].To, nil
+	if t.latest != nil {
+		return t.latest.To, nil
 	}
 	if i := slices.IndexFunc(t.spans, func(s placedSpan) bool { return s.lacksFile }); i >= 0 {
 		return time.Time{}, fmt.Errorf("no moment can be restored, because %s", t.spans[len(t.spans)-1].Cause)
@@ -302,20 +344,25 @@ func (t *Timeline) Latest() (time.Time, error) {
 
 // find returns the span with a moment. The error names the nearest moments that have one.
 func (t *Timeline) find(at time.Time) (placedSpan, error) {
-	if _, err := t.Latest(); err != nil {
+	if latest, err := t.Latest(); err != nil {
 		return placedSpan{}, err
+	} else if at.Equal(latest) {
+		return *t.latest, nil
 	}
 	next := slices.IndexFunc(t.Periods, func(p Period) bool { return !p.To.Before(at) })
 	if next >= 0 && t.Periods[next].contains(at) {
-		return t.spans[slices.IndexFunc(t.spans, func(s placedSpan) bool { return s.Cause == "" && s.contains(at) })], nil
+		restores := func(s placedSpan) bool { return s.Cause == "" && s.contains(at) }
+		return t.spans[slices.IndexFunc(t.spans, restores)], nil
 	}
 	cause, _ := t.explain(Period{From: at.Add(-1), To: at.Add(1)})
 	err := fmt.Errorf("%s cannot be restored (%s)", FormatTime(at), cause)
-	switch next {
-	case -1:
+	switch {
+	case len(t.Periods) == 0:
+		return placedSpan{}, fmt.Errorf(`%w: only "latest" works`, err)
+	case next == -1:
 		last := t.Periods[len(t.Periods)-1].Rounded()
 		return placedSpan{}, fmt.Errorf("%w: the nearest time that works is %s", err, FormatTime(last.To))
-	case 0:
+	case next == 0:
 		first := t.Periods[0].Rounded()
 		return placedSpan{}, fmt.Errorf("%w: the nearest time that works is %s", err, FormatTime(first.From))
 	}

@@ -57,7 +57,7 @@ type mergedPartition struct {
 	snapshots map[string]tablebackup.Snapshot
 }
 
-// clockAt returns the partition's clock at the moment. If that is uncertain, it is early, which lets no key expire too soon.
+// clockAt returns the partition's clock at the moment. It errs on the early side, so no key expires too soon.
 func (p *mergedPartition) clockAt(moment time.Time) time.Duration {
 	if p.after.Latest.IsZero() {
 		return max(p.lastClock, p.before.Clock+moment.Sub(p.before.Latest))
@@ -70,12 +70,13 @@ func (p *mergedPartition) clockAt(moment time.Time) time.Duration {
 // must call Close after success.
 func (x *Index) Moment(ctx context.Context, at time.Time, selected []string) (_ *Moment, err error) {
 	timeline := x.Timeline()
-	if latest, err := timeline.Latest(); err == nil && at.After(latest) && at.Sub(latest) <= MaxLoss {
-		at = latest
-	}
 	m := &Moment{Time: at, selected: selected, machineVersions: make(map[string]int)}
 	if m.span, err = timeline.find(at); err != nil {
-		return nil, err
+		latest := timeline.latest
+		if latest == nil || !at.After(latest.To) || at.Sub(latest.To) > MaxLoss {
+			return nil, err
+		}
+		m.Time, m.span = latest.To, *latest
 	}
 	m.ClusterID, m.FullBackup = m.span.file.ClusterID, m.span.Sources[0]
 	if m.changes, err = openScratch(); err != nil {
@@ -101,7 +102,8 @@ func (m *Moment) addRound(state *State, round *Round) error {
 		m.partitions = make([]mergedPartition, len(state.Partitions))
 		for i, p := range state.Partitions {
 			m.partitions[i] = mergedPartition{
-				source: sourceOf(m.span.Sources, i), before: p.Reading, snapshots: make(map[string]tablebackup.Snapshot),
+				source: sourceOf(m.span.Sources, i), before: p.Reading,
+				snapshots: make(map[string]tablebackup.Snapshot),
 			}
 		}
 	}

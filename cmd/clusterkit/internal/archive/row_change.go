@@ -44,35 +44,39 @@ func (x *Index) RowChanges(
 	if _, err := timeline.Latest(); err != nil {
 		return nil, err
 	}
-	addGap := func(from, to time.Time) {
-		gap := Gap{Period: Period{From: from, To: to}}
-		gap.Cause, _ = timeline.explain(gap.Period)
-		gaps = append(gaps, gap)
+	runs, known := timeline.runsIn(period), make(map[string]bool)
+	if len(runs) == 0 {
+		_, err := timeline.find(period.From)
+		return nil, err
 	}
-	listed, known := period.From, make(map[string]bool)
-	for _, run := range timeline.runsIn(period) {
-		if run.From.After(listed) {
-			addGap(listed, run.From)
-		} else if !run.To.After(listed) && len(known) > 0 {
-			continue // Two archivers have seen the same changes.
+	for i, r := range runs {
+		l := lister{period: period, names: tables, known: known, visit: visit}
+		for _, before := range runs[:i] {
+			l.skip(before, r)
 		}
-		l := lister{period: Period{From: listed, To: period.To}, names: tables, known: known, visit: visit}
-		if err := l.list(ctx, x, run, read); err != nil {
+		if err := l.list(ctx, x, r, read); err != nil {
 			return nil, err
 		}
-		listed = later(listed, run.To)
-	}
-	if listed.Equal(period.From) && len(known) == 0 {
-		_, err := timeline.find(period.From)
-		return nil, cmp.Or(err, missingTable(tables[0]))
 	}
 	if i := slices.IndexFunc(tables, func(name string) bool { return !known[name] }); i >= 0 {
 		return nil, missingTable(tables[i])
 	}
-	if latest, _ := timeline.Latest(); period.To.After(listed) && (latest.After(listed) || period.To.Sub(listed) > MaxLoss) {
-		addGap(listed, period.To)
+	return timeline.gapsIn(period), nil
+}
+
+// gapsIn returns the parts of a period that a restore would refuse.
+func (t *Timeline) gapsIn(period Period) (gaps []Gap) {
+	rest := []Period{period}
+	for _, p := range t.Periods {
+		rest = without(rest, p)
 	}
-	return gaps, nil
+	for _, p := range rest {
+		if isTail := p.From.After(t.latest.To) && p.To.Sub(t.latest.To) <= MaxLoss; !isTail {
+			cause, _ := t.explain(p)
+			gaps = append(gaps, Gap{Period: p, Cause: cause})
+		}
+	}
+	return gaps
 }
 
 func missingTable(name string) error {
@@ -113,12 +117,24 @@ type lister struct {
 	// known gets the names that a catalog has had.
 	known map[string]bool
 	visit func(RowChange) error
+	// listedRound is the last round whose changes the lister of an earlier run has listed, or 0.
+	listedRound uint64
 
 	clusterID string
 	sources   []Source
 	rows      *scratch
 	// snapshotIndexes has the entry up to which the sources have each partition.
 	snapshotIndexes map[int]uint64
+}
+
+// skip keeps the lister of a run from repeating the changes of an earlier run. Only times can show that for two
+// archives, but within one, the clock may have been set back.
+func (l *lister) skip(before, own run) {
+	if before.last.file.Archive != own.last.file.Archive {
+		l.period.From = later(l.period.From, before.To)
+	} else if before.last.Last < own.last.Last {
+		l.listedRound = max(l.listedRound, before.last.Last)
+	}
 }
 
 func (l *lister) list(ctx context.Context, x *Index, r run, read SourceReader) (err error) {
@@ -197,6 +213,9 @@ func (l *lister) listRound(state *State, round *Round) error {
 			}
 		}
 	}
+	if state.Rounds < l.listedRound {
+		return nil
+	}
 	slices.SortStableFunc(changes, func(a, b RowChange) int { return a.Time.Compare(b.Time) })
 	for _, change := range changes {
 		if err := l.visit(change); err != nil {
@@ -227,7 +246,8 @@ func (l *lister) applyEntry(
 			listed := RowChange{
 				Time: at, Table: tables[change.Table], Key: change.Key, Kind: change.Kind, Revision: change.Revision,
 				Old: old.rowAt(entry.Clock), New: stored.rowAt(entry.Clock),
-				ClusterID: l.clusterID, OldRevision: old.Revision, TransactionTables: transactions[transactionOf(change)],
+				ClusterID: l.clusterID, OldRevision: old.Revision,
+				TransactionTables: transactions[transactionOf(change)],
 			}
 			if listed.Old != nil || change.Kind != tablebackup.ChangeExpire { // An export omits an overdue row.
 				changes = append(changes, listed)

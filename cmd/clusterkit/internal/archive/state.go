@@ -39,7 +39,10 @@ type State struct {
 	Stepped     uint64 `json:"stepped"`
 
 	// Complete is the Start of the last complete round. The archive has every write that was acknowledged before.
+	// It is zero before the first such round, and again after a ClockStep.
 	Complete time.Time `json:"complete"`
+	// Decided is where the next span begins. It is the Start of the last round that was complete or had a ClockStep.
+	Decided time.Time `json:"decided"`
 	// Restorable is the newest moment that a restore can reach, or zero.
 	Restorable time.Time `json:"restorable"`
 	// Origin is the file of the source since which no change is missing. It is empty during a gap, and Cause says why.
@@ -301,31 +304,33 @@ func (s *State) applyPage(round *Round, page *tablebackup.Page) {
 //
 // Suppose that the clock is set back by 60 s between the rounds at 100 s and 101 s. The old clock may have shown up to
 // 101 s, and the new one may have begun at 40 s. Each gets a gap for that second, so that a reader finds all times from
-// 40 s to 101 s twice.
+// 40 s to 101 s twice. A step forward also leaves times that neither clock has shown.
 func (s *State) stepClock(round *Round) (decided []span) {
-	from, step := s.Complete, round.ClockStep
-	switch {
-	case from.IsZero():
-	case step > 0:
-		cause := fmt.Sprintf("the archiver's clock was set forward by %v", step.Round(time.Millisecond))
-		decided = []span{s.gap(from, round.Start, cause)}
-		decided[0].IsSkipped = true
-	default:
+	if from, step := s.Decided, round.ClockStep; !from.IsZero() {
+		oldEnd, newStart := round.End.Add(-step), from.Add(step)
 		cause := fmt.Sprintf("the archiver's clock was set back by %v", -step.Round(time.Millisecond))
-		decided = []span{s.gap(from, round.End.Add(-step), cause), s.gap(from.Add(step), round.Start, cause)}
-		decided[1].Stepped = s.Rounds
+		if step > 0 {
+			cause = fmt.Sprintf("the archiver's clock was set forward by %v", step.Round(time.Millisecond))
+			oldEnd = earlier(oldEnd, newStart)
+			decided = append(decided, s.gap(oldEnd, newStart, cause))
+			decided[0].IsSkipped = true
+		}
+		decided = append(decided, s.gap(from, oldEnd, cause), s.gap(newStart, round.Start, cause))
+		decided[len(decided)-1].Stepped = s.Rounds
 	}
-	s.Stepped, s.Complete, s.Uncertain = s.Rounds, time.Time{}, nil
+	s.Stepped, s.Decided, s.Complete, s.Uncertain = s.Rounds, round.Start, time.Time{}, nil
 	return decided
 }
 
 // complete decides the period since the last complete round, and then lets later ones start from a new export.
 func (s *State) complete(round *Round) (decided []span) {
-	from, to := s.Complete, round.Start
+	from, to := s.Decided, round.Start
 	switch {
 	case from.IsZero() || !from.Before(to):
 	case s.Origin == "":
 		decided = append(decided, s.gap(from, to, s.Cause))
+	case s.Complete.IsZero():
+		decided = append(decided, s.gap(from, to, "the archiver's clock was set while it was behind"))
 	case s.Uncertain != nil && s.Uncertain.From.Before(to):
 		uncertain := s.gap(s.Uncertain.From, earlier(s.Uncertain.To, to), s.Uncertain.Cause)
 		if from.Before(uncertain.From) {
@@ -338,8 +343,10 @@ func (s *State) complete(round *Round) (decided []span) {
 		decided = append(decided, s.restorable(from, to))
 	}
 	s.Complete = later(from, to)
+	s.Decided = s.Complete
 	if s.Uncertain != nil && s.Uncertain.To.After(s.Complete) { // The round itself was slow.
-		s.Uncertain = &Gap{Period: Period{From: later(s.Uncertain.From, s.Complete), To: s.Uncertain.To}, Cause: s.Uncertain.Cause}
+		rest := Period{From: later(s.Uncertain.From, s.Complete), To: s.Uncertain.To}
+		s.Uncertain = &Gap{Period: rest, Cause: s.Uncertain.Cause}
 	} else {
 		s.Uncertain = nil
 	}

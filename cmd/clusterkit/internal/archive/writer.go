@@ -2,6 +2,7 @@ package archive
 
 import (
 	"bufio"
+	"cmp"
 	"compress/gzip"
 	"crypto/sha256"
 	"encoding/hex"
@@ -11,7 +12,6 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
-	"slices"
 	"strings"
 	"time"
 
@@ -66,16 +66,16 @@ func (w *Writer) path(name string) string { return filepath.Join(w.dir, name) }
 
 // resume continues from the newest intact file. Any earlier one would be correct too, but might cause a gap.
 func (w *Writer) resume(clusterID string) error {
-	names, err := listChanges(w.dir)
-	if err != nil {
+	index, err := readIndex(w.dir)
+	if errors.Is(err, version.ErrIncompatible) {
+		return fmt.Errorf("%w; or use a new directory", err)
+	} else if err != nil {
 		return err
 	}
-	for _, name := range slices.Backward(names) {
-		last, err := replayFile(w.dir, name, nil)
+	for _, file := range index.newestArchive() {
+		last, err := replayFile(w.dir, file.Name, nil)
 		if errors.Is(err, ErrDamaged) {
 			continue
-		} else if errors.Is(err, version.ErrIncompatible) {
-			return fmt.Errorf("%w; or use a new directory", err)
 		} else if err != nil {
 			return err
 		}
@@ -161,8 +161,9 @@ func (w *Writer) writeAfterRounds(b []byte) error {
 }
 
 func (w *Writer) createFile(now time.Time) error {
+	name, last := newName(now, changesSuffix), w.last.summary
 	h := header{
-		Name: newName(now, changesSuffix), Previous: w.last.summary.Name, ClusterID: w.last.summary.ClusterID,
+		label: label{Name: name, Previous: last.Name, Archive: cmp.Or(last.Archive, name), ClusterID: last.ClusterID},
 		State: w.last.state,
 	}
 	path, start := w.path(h.Name+openSuffix), encodeStart(&h)
