@@ -48,6 +48,12 @@ var archiveEvents = []archiveEvent{
 	{name: "rolling restart", play: rollingRestart},
 	{name: "rolling restart behind one port", play: rollingRestart, isForwarded: true},
 	{name: "rolling restart behind one port with few writes", play: rollingRestart, isForwarded: true, isLight: true},
+	{name: "unseen rolling restart with few writes", isLight: true, play: func(d *depot) {
+		d.stopArchiver() // A forwarded port that returns long after its node has the same effect.
+		time.Sleep(5 * time.Second)
+		rollingRestart(d)
+		d.startArchiver()
+	}},
 	{name: "lost hosts", play: func(d *depot) {
 		for _, node := range d.Running() {
 			d.Partition(node)

@@ -10,7 +10,7 @@ import (
 // The node calls a Listener in the middle of an input. A method may read the node and its partitions, and must not
 // deliver another input. These may also propose entries and start lookups:
 //
-//   - EntriesApplied and PrimaryOpened, after which the node calls Partition.ScheduleWork;
+//   - EntriesApplied, PrimaryOpened and PrimaryTransferring, after which the node calls Partition.ScheduleWork;
 //   - RoomFreed and TopologyApplied, which must call it themselves;
 //   - PrimaryProgressed, which runs within it. Its entries wait for the next call.
 type Listener interface {
@@ -46,6 +46,8 @@ type Listener interface {
 	AwaitsOwnLog(p *Partition) bool
 	// SnapshotSent reports that a follower may now have a log that starts at the primary's applied position.
 	SnapshotSent(p *Partition)
+	// PrimaryTransferring reports that a move is about to revoke a sound primary, which may still propose an entry.
+	PrimaryTransferring(p *Partition)
 	// PrimaryGaveUp reports that no entry that is unapplied now may be acknowledged. Either the role ends, or a revoked
 	// primary is about to commit with too few replicas.
 	PrimaryGaveUp(p *Partition)

@@ -127,6 +127,11 @@ func (r *recorder) SnapshotSent(p *replication.Partition) {
 	r.record("SnapshotSent %d", p.Index())
 }
 
+func (r *recorder) PrimaryTransferring(p *replication.Partition) {
+	r.primary(p)
+	r.require(!p.Primary().IsRevoked(), "a primary learns of a transfer while it may still propose")
+}
+
 func (r *recorder) PrimaryGaveUp(p *replication.Partition) {
 	r.primary(p).gaveUp = true
 	r.record("PrimaryGaveUp %d", p.Index())

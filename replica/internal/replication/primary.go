@@ -177,6 +177,11 @@ func (p *Partition) updatePrimary(assignment *topology.Partition) {
 
 	revoked := assignment.Serving() != n.config.NodeID
 	if revoked && !primary.revoked {
+		// Callers wait for the successor of a faulty primary, so nothing may delay that transfer.
+		isFaulty := p.IsDamaged() || n.topology.Node(n.config.NodeID).Suspension.IsUnfit()
+		if n.topology.Splitting == nil && !isFaulty {
+			n.listener.PrimaryTransferring(p)
+		}
 		primary.revokedAt = n.clock.Now()
 	}
 	primary.revoked = revoked

@@ -43,6 +43,8 @@ const (
 	maxSweepKeys = 1024
 	// minClockCheckpoint is the shortest interval at which an idle partition logs its clock.
 	minClockCheckpoint = time.Second
+	// maxTransferSetback is how far a planned move may set the clock back. A busy partition thus needs no extra entry.
+	maxTransferSetback = 100 * time.Millisecond
 	// sweepRetryInterval is the pause after a sweep has found damage.
 	sweepRetryInterval = time.Second
 )
@@ -147,6 +149,14 @@ func (p *partition) checkpointClock() {
 		return
 	}
 	if primary.clock-primary.loggedClock >= max(minClockCheckpoint, (next-primary.clock)/64) {
+		p.propose(p.newEntry(nil))
+	}
+}
+
+// handOverClock logs the clock of an idle partition before a move gives it another primary, which resumes at the clock
+// of the last entry. An archive dates the entries by that clock, so a rollout would otherwise make their times inexact.
+func (p *partition) handOverClock() {
+	if p.primary.CanPropose() && p.primary.clock-p.primary.loggedClock > maxTransferSetback {
 		p.propose(p.newEntry(nil))
 	}
 }

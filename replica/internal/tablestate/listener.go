@@ -92,6 +92,8 @@ func (l listener) PrimaryStarted(replica *replication.Partition) {
 
 func (l listener) PrimaryOpened(replica *replication.Partition) { l.of(replica).open() }
 
+func (l listener) PrimaryTransferring(replica *replication.Partition) { l.of(replica).handOverClock() }
+
 func (l listener) PrimaryGaveUp(replica *replication.Partition) {
 	l.evaluator.abortOperations(l.of(replica).primary)
 }
