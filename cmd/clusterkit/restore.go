@@ -112,14 +112,28 @@ func (c *restoreCmd) discard(e *env) error {
 func (c *restoreCmd) restoreStream(e *env, r io.Reader, moment *archive.Moment) error {
 	file, err := os.CreateTemp("", "clusterkit-restore-")
 	if err != nil {
-		return err
+		return archive.ExplainTemporaryFile(err)
 	}
 	defer func() {
 		_ = file.Close()
 		_ = os.Remove(file.Name())
 	}()
 	_ = os.Remove(file.Name()) // Where that works for an open file, a killed process leaves no copy.
-	return c.restore(e, io.TeeReader(r, file), file, moment)
+	copied := &failureRecorder{Writer: file}
+	err = c.restore(e, io.TeeReader(r, copied), file, moment)
+	return cmp.Or(archive.ExplainTemporaryFile(copied.err), err) // The reader would blame the backup.
+}
+
+// failureRecorder remembers the first error of a writer.
+type failureRecorder struct {
+	io.Writer
+	err error
+}
+
+func (w *failureRecorder) Write(b []byte) (int, error) {
+	n, err := w.Writer.Write(b)
+	w.err = cmp.Or(w.err, err)
+	return n, err
 }
 
 // restore verifies the backup in first, checks it against the cluster, and then restores it from file. moment is nil

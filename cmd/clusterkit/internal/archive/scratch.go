@@ -2,25 +2,38 @@ package archive
 
 import (
 	"bytes"
+	"context"
 	"encoding/binary"
 	"errors"
 	"fmt"
+	"log"
+	"math"
 	"os"
 	"time"
 
 	"github.com/cockroachdb/pebble/v2"
 	"github.com/cockroachdb/pebble/v2/bloom"
+	"github.com/cockroachdb/pebble/v2/vfs"
 
 	"github.com/skshohagmiah/clusterkit/replica/tablebackup"
 )
 
-// scratchMemoryBytes is the size of a memtable, of which pebble keeps up to two, and that of its cache.
-const scratchMemoryBytes = 32 << 20
+const (
+	// scratchMemoryBytes is the size of a memtable, of which a scratch has up to two, and that of its cache.
+	scratchMemoryBytes = 32 << 20
+	// memtableEntryBytes exceeds what a memtable needs for an entry on average, besides its key and its value.
+	memtableEntryBytes = 100
+)
 
 // scratch keeps the last change of each key in a temporary directory, so that memory does not depend on their number.
 type scratch struct {
 	dir string
 	db  *pebble.DB
+	// healthy ends with the first error of a flush or a compaction.
+	healthy context.Context
+	// flushed is closed at the end of the last flush, and is nil before the first. unflushed counts the bytes since.
+	flushed   <-chan struct{}
+	unflushed int
 	// key and value are buffers.
 	key, value []byte
 }
@@ -44,30 +57,47 @@ func rowAt(row tablebackup.Entry, written, now time.Duration) (tablebackup.Entry
 	return row, left > 0
 }
 
-// quietLogger drops pebble's reports of its routine work.
-type quietLogger struct{ pebble.Logger }
+// scratchLogger drops pebble's reports of its routine work.
+type scratchLogger struct{ dir string }
 
-func (quietLogger) Infof(string, ...any) {}
+func (scratchLogger) Infof(string, ...any)  {}
+func (scratchLogger) Errorf(string, ...any) {} // EventListener.BackgroundError gets those that matter.
+
+// Fatalf must not return. pebble calls it if it cannot write its manifest.
+func (l scratchLogger) Fatalf(format string, args ...any) {
+	_ = os.RemoveAll(l.dir)
+	log.New(os.Stderr, "clusterkit: ", 0).Fatal(ExplainTemporaryFile(fmt.Errorf(format, args...)))
+}
 
 // openScratch returns an empty scratch. The caller must call close after success.
 func openScratch() (*scratch, error) {
 	dir, err := os.MkdirTemp("", "clusterkit-archive-")
 	if err != nil {
-		return nil, explainScratch(err)
+		return nil, ExplainTemporaryFile(err)
 	}
-	options := &pebble.Options{
-		DisableWAL: true, MemTableSize: scratchMemoryBytes, CacheSize: 3 * scratchMemoryBytes,
-		FormatMajorVersion: pebble.FormatNewest, Logger: quietLogger{pebble.DefaultLogger},
-	}
-	options.Levels[0].FilterPolicy = bloom.FilterPolicy(10) // Most rows of a backup have no change.
-	db, err := pebble.Open(dir, options)
-	if err != nil {
-		return nil, errors.Join(explainScratch(err), os.RemoveAll(dir))
-	}
-	return &scratch{dir: dir, db: db}, nil
+	return openScratchIn(vfs.Default, dir)
 }
 
-func explainScratch(err error) error {
+func openScratchIn(fs vfs.FS, dir string) (_ *scratch, err error) {
+	s := &scratch{dir: dir}
+	var fail context.CancelCauseFunc
+	s.healthy, fail = context.WithCancelCause(context.Background())
+	options := &pebble.Options{
+		FS: fs, DisableWAL: true, MemTableSize: scratchMemoryBytes, CacheSize: 3 * scratchMemoryBytes,
+		FormatMajorVersion: pebble.FormatNewest, Logger: scratchLogger{dir: dir},
+		EventListener: &pebble.EventListener{BackgroundError: fail},
+		// pebble would block a write for ever while it retries a flush to a full disk, so put waits for flushes itself.
+		MemTableStopWritesThreshold: math.MaxInt16, L0StopWritesThreshold: math.MaxInt16,
+	}
+	options.Levels[0].FilterPolicy = bloom.FilterPolicy(10) // Most rows of a backup have no change.
+	if s.db, err = pebble.Open(dir, options); err != nil {
+		return nil, errors.Join(ExplainTemporaryFile(err), os.RemoveAll(dir))
+	}
+	return s, nil
+}
+
+// ExplainTemporaryFile adds the fix to the error of a temporary file. It returns nil for nil.
+func ExplainTemporaryFile(err error) error {
 	if err == nil {
 		return nil
 	}
@@ -91,7 +121,27 @@ func (s *scratch) put(c storedChange) error {
 	packer.Add(c.index, c.clock, c.Change)
 	s.value = binary.BigEndian.AppendUint32(s.value[:0], uint32(c.partition)) //#nosec G115 -- as above
 	s.value = append(s.value, packer.Bytes()...)
-	return explainScratch(s.db.Set(s.key, s.value, pebble.NoSync))
+	err := s.db.Set(s.key, s.value, pebble.NoSync)
+	if s.unflushed += len(s.key) + len(s.value) + memtableEntryBytes; err == nil && s.unflushed >= scratchMemoryBytes {
+		err = s.startFlush()
+	}
+	return ExplainTemporaryFile(err)
+}
+
+// startFlush waits for the previous flush, which bounds the memory, and starts the next.
+func (s *scratch) startFlush() (err error) {
+	if s.flushed != nil {
+		select {
+		case <-s.flushed:
+		case <-s.healthy.Done():
+		}
+	}
+	if err := context.Cause(s.healthy); err != nil {
+		return err
+	}
+	s.flushed, err = s.db.AsyncFlush()
+	s.unflushed = 0
+	return err
 }
 
 // get returns the last change of a row, or a zero one. The caller owns it.
@@ -101,7 +151,7 @@ func (s *scratch) get(table string, key []byte) (storedChange, error) {
 	if errors.Is(err, pebble.ErrNotFound) {
 		return storedChange{}, nil
 	} else if err != nil {
-		return storedChange{}, explainScratch(err)
+		return storedChange{}, ExplainTemporaryFile(err)
 	}
 	c := decodeStored(bytes.Clone(value))
 	c.Table, c.Key = table, key
@@ -114,14 +164,14 @@ func (s *scratch) each(table string, visit func(storedChange) error) error {
 	prefix := append([]byte(table), 0)
 	iterator, err := s.db.NewIter(&pebble.IterOptions{LowerBound: prefix, UpperBound: append([]byte(table), 1)})
 	if err != nil {
-		return explainScratch(err)
+		return ExplainTemporaryFile(err)
 	}
 	for valid := iterator.First(); valid && err == nil; valid = iterator.Next() {
 		c := decodeStored(iterator.Value())
 		c.Table, c.Key = table, iterator.Key()[len(prefix):]
 		err = visit(c)
 	}
-	return errors.Join(err, explainScratch(iterator.Close()))
+	return errors.Join(err, ExplainTemporaryFile(iterator.Close()))
 }
 
 func decodeStored(value []byte) (c storedChange) {
