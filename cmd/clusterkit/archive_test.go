@@ -48,6 +48,19 @@ func (d *depot) mustRestore(dir string, at time.Time, flags restoreCmd) string {
 	return output
 }
 
+func (d *depot) restoreLatest(dir string) error {
+	command := restoreCmd{batchClient: d.client(), File: dir, At: timeFlag{isLatest: true}, Overwrite: true}
+	_, err := execute(d.t.Context(), &command, "")
+	return err
+}
+
+func (d *depot) mustClusterID() string {
+	client := d.client()
+	id, err := client.pinCluster(d.t.Context())
+	mustSucceed(d.t, err)
+	return id
+}
+
 func (d *depot) wantStock(want map[string]int) {
 	d.t.Helper()
 	if got := scanAll(d.t, d.app().stock); !maps.Equal(got, want) {
@@ -243,7 +256,7 @@ func TestArchive_ExportsOnlyThePartitionWithAGap(t *testing.T) {
 		if exit.code != exitIncomplete || fmt.Sprint(changes) != "[create {busy}new - 2 of 1]" {
 			t.Errorf("got the changes %v and the error %v", changes, err)
 		}
-		wantContains(t, "the messages", stderr, "may be missing: partition-")
+		wantContains(t, "the messages", stderr, "listed too late: partition-")
 	})
 }
 
@@ -345,6 +358,7 @@ func TestArchive_RefusesADamagedOrMissingFileBeforeAnyChange(t *testing.T) {
 				mustSucceed(t, errors.Join(err, cause(path, slices.Clone(content))))
 				_, err = d.restore(d.dir, late, restoreCmd{Overwrite: true})
 				wantError(t, err, filepath.Base(path)+" "+want)
+				wantError(t, d.restoreLatest(d.dir), filepath.Base(path)+" "+want)
 				d.wantStock(map[string]int{"a": 3})
 				verified, err := d.verify()
 				hasEarly, hasLate := inPeriods(verified.Periods, early), inPeriods(verified.Periods, late)
@@ -354,8 +368,54 @@ func TestArchive_RefusesADamagedOrMissingFileBeforeAnyChange(t *testing.T) {
 				mustSucceed(t, os.WriteFile(path, content, 0o600))
 			}
 		}
-		d.mustRestore(d.dir, late, restoreCmd{Overwrite: true})
+		mustSucceed(t, os.WriteFile(filepath.Join(d.dir, "._"+filepath.Base(middle)), []byte("from macOS"), 0o600))
+		d.mustVerify()
+		mustSucceed(t, d.restoreLatest(d.dir))
 		d.wantStock(map[string]int{"a": 2})
+
+		last := slices.Max(d.files(".changes"))
+		mustSucceed(t, os.Truncate(last, 100))
+		wantError(t, d.restoreLatest(d.dir), filepath.Base(last)+" is damaged", `replace "latest" with`)
+	})
+}
+
+// After a disaster, the archiver of the new and empty cluster may ship its files before the operator restores.
+func TestArchive_RefusesLatestForTwoClusters(t *testing.T) {
+	inParallelBubble(t, func(t *testing.T) {
+		lost := newFollowedDepot(t, 1)
+		lost.set("a", 1)
+		lost.awaitArchive()
+		lost.stopArchiver()
+		fresh := newFollowedDepot(t, 1)
+		fresh.stopArchiver()
+		for name, content := range readFiles(t, fresh.dir) {
+			mustSucceed(t, os.WriteFile(filepath.Join(lost.dir, name), []byte(content), 0o600))
+		}
+		err := fresh.restoreLatest(lost.dir)
+		wantError(t, err, "several clusters")
+		before, _, _ := strings.Cut(err.Error(), " for cluster "+lost.mustClusterID())
+		var at timeFlag
+		mustSucceed(t, at.UnmarshalText([]byte(before[strings.LastIndex(before, " "):])))
+		fresh.mustRestore(lost.dir, at.absolute, restoreCmd{})
+		fresh.wantStock(map[string]int{"a": 1})
+	})
+}
+
+// No build declares the copy of a machine yet, so it cannot take the snapshots of the next full backup.
+func TestArchive_SaysThatItLacksAMachine(t *testing.T) {
+	inParallelBubble(t, func(t *testing.T) {
+		d := newFollowedDepot(t, 1)
+		_, err := d.app().tally.Propose(t.Context(), "m", 7)
+		mustSucceed(t, err)
+		d.mustRestore(d.dir, d.awaitArchive(), restoreCmd{Table: []string{"tally"}, As: "old"})
+		d.awaitArchive()
+		verified, err := d.verify()
+		if !errors.Is(err, errBackupIncomplete) || len(verified.Incomplete) != 1 {
+			t.Errorf("got %+v and the error %v, want an incomplete period", verified, err)
+		}
+		mustSucceed(t, replica.AdminOf(d.Node(0)).DropTable(t.Context(), "old"))
+		d.awaitArchive()
+		d.mustVerify()
 	})
 }
 

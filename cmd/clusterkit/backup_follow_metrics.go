@@ -39,7 +39,8 @@ func newArchiverMetrics() *archiverMetrics {
 	}
 	m.registry.MustRegister(m.gaps,
 		age("clusterkit_archive_lag_seconds", "Age of the newest moment that can be restored, or +Inf.", &m.restorable),
-		age("clusterkit_archive_full_backup_age_seconds", "Age of the newest full backup, or +Inf.", &m.fullBackup))
+		age("clusterkit_archive_full_backup_age_seconds", "Age of the newest complete backup, or +Inf.",
+			&m.fullBackup))
 	return m
 }
 
@@ -52,7 +53,7 @@ func (m *archiverMetrics) observe(state *archive.State, hasFiles bool) {
 		return new(time.Now().Add(-state.Time.Sub(t).Abs()))
 	}
 	m.restorable.Store(monotonic(state.Restorable))
-	if len(state.Sources) > 0 {
+	if len(state.Sources) > 0 && !state.IsIncomplete() {
 		m.fullBackup.Store(monotonic(state.Sources[0].Began))
 	}
 }

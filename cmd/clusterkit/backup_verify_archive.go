@@ -2,7 +2,9 @@ package main
 
 import (
 	"errors"
+	"fmt"
 	"io"
+	"slices"
 	"strings"
 	"text/tabwriter"
 
@@ -14,6 +16,8 @@ type archiveDocument struct {
 	ClusterIDs []string         `json:"cluster_ids"`
 	Periods    []archive.Period `json:"periods"`
 	Gaps       []archive.Gap    `json:"gaps"`
+	// Incomplete has the periods in which a state machine cannot be restored.
+	Incomplete []archive.Period `json:"incomplete,omitempty"`
 	// Damaged has an error for each damaged file.
 	Damaged []string `json:"damaged,omitempty"`
 }
@@ -32,7 +36,10 @@ func (c *verifyBackupCmd) verifyArchive(e *env) error {
 		return err
 	}
 	timeline := index.Timeline()
-	document := archiveDocument{ClusterIDs: timeline.ClusterIDs, Periods: timeline.Periods, Gaps: timeline.Gaps}
+	document := archiveDocument{
+		ClusterIDs: timeline.ClusterIDs, Periods: timeline.Periods, Gaps: timeline.Gaps,
+		Incomplete: timeline.Incomplete,
+	}
 	for _, err := range damage {
 		document.Damaged = append(document.Damaged, err.Error())
 	}
@@ -41,13 +48,20 @@ func (c *verifyBackupCmd) verifyArchive(e *env) error {
 	} else {
 		err = document.print(e.stdout)
 	}
-	if _, noMoment := timeline.Latest(); err == nil && len(damage) == 0 {
-		err = noMoment
+	if err != nil || len(damage) > 0 {
+		return errors.Join(append(damage, err)...)
 	}
-	if err == nil && len(damage) == 0 && timeline.LacksFile {
-		err = errors.New("the archive lacks a file that one of its gaps names: copy it into the directory")
+	latest, err := timeline.Latest()
+	switch {
+	case err != nil:
+		return err
+	case timeline.LacksFile:
+		return errors.New("the archive lacks a file that one of its gaps names: copy it into the directory")
+	case slices.ContainsFunc(timeline.Incomplete, func(p archive.Period) bool { return p.To.Equal(latest) }):
+		return fmt.Errorf("%w: the latest moment lacks a state machine, which the archiver's log names; "+
+			"repair that, and the archiver takes a new full backup within an hour", errBackupIncomplete)
 	}
-	return errors.Join(append(damage, err)...)
+	return nil
 }
 
 func (d *archiveDocument) print(out io.Writer) error {
@@ -65,6 +79,9 @@ func (d *archiveDocument) print(out io.Writer) error {
 		if i < len(d.Gaps) { // A gap follows each period, except perhaps the last.
 			printRow(d.Gaps[i].Period, "gap: "+d.Gaps[i].Cause)
 		}
+	}
+	for _, period := range d.Incomplete {
+		printRow(period, "lacks a state machine, which could not take its snapshots")
 	}
 	return w.Flush()
 }

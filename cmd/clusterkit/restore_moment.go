@@ -39,7 +39,7 @@ func (c *restoreCmd) restoreMoment(e *env) error {
 	if err != nil {
 		return err
 	}
-	at, err := c.At.resolve(e.now(), index.Timeline().Latest)
+	at, err := c.At.resolve(e.now(), index.End)
 	if err != nil {
 		return err
 	}

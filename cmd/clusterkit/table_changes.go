@@ -6,7 +6,9 @@ import (
 	"errors"
 	"fmt"
 	"maps"
+	"os/signal"
 	"slices"
+	"syscall"
 
 	"github.com/skshohagmiah/clusterkit/cmd/clusterkit/internal/archive"
 	"github.com/skshohagmiah/clusterkit/cmd/clusterkit/internal/revert"
@@ -39,6 +41,7 @@ func (c *tableChangesCmd) Run(e *env) error {
 	if err != nil {
 		return err
 	}
+	signal.Ignore(syscall.SIGPIPE) // A pipe into head would end the process before it has removed its temporary files.
 	out := bufio.NewWriter(e.stdout)
 	var formatter revert.Formatter
 	unlisted := make(map[string]bool)
@@ -53,7 +56,9 @@ func (c *tableChangesCmd) Run(e *env) error {
 		_, err := out.Write(formatter.FormatLine(change))
 		return err
 	})
-	if err := cmp.Or(err, out.Flush()); err != nil {
+	if err = cmp.Or(err, out.Flush()); errors.Is(err, syscall.EPIPE) {
+		return errors.New("the list is incomplete, because the next command has closed the pipe")
+	} else if err != nil {
 		return err
 	}
 	if len(unlisted) > 0 {
@@ -62,7 +67,7 @@ func (c *tableChangesCmd) Run(e *env) error {
 			slices.Sorted(maps.Keys(unlisted)))
 	}
 	for _, gap := range gaps {
-		safePrintf(e.stderr, "Changes from %s to %s may be missing: %s.\n",
+		safePrintf(e.stderr, "Changes from %s to %s may be missing, or listed too late: %s.\n",
 			archive.FormatTime(gap.From), archive.FormatTime(gap.To), gap.Cause)
 	}
 	if len(gaps) > 0 {
@@ -73,7 +78,7 @@ func (c *tableChangesCmd) Run(e *env) error {
 }
 
 func (c *tableChangesCmd) period(e *env, index *archive.Index) (period archive.Period, err error) {
-	now, latest := e.now(), index.Timeline().Latest
+	now, latest := e.now(), index.End
 	if period.From, err = c.Since.resolve(now, latest); err != nil {
 		return period, err
 	}

@@ -31,7 +31,8 @@ func (*tableRevertCmd) Help() string {
 		"the TTL that they had left, and removes created ones. It reverts a transaction whole or not at all. " +
 		"It refuses state machines and tables of locks, and needs the same rights as a restore.\n\n" +
 		`It prints the lines of the changes that it leaves, with the reason in the field "left", and then exits with ` +
-		"status 3. If it is interrupted, run the same command again. A deleted row leaves no trace, so a later run " +
+		"status 3. If it is interrupted, run the same command again. That needs --by-value if thousands of the " +
+		"transactions share a row. A deleted row leaves no trace, so a later run " +
 		"brings back a row that the application has deleted again in the meantime."
 }
 
@@ -97,7 +98,7 @@ func (c *tableRevertCmd) revert(e *env, input *revert.Input) error {
 		return fmt.Errorf("%w\nNothing was changed", err)
 	}
 	return fmt.Errorf("%w\nThe revert is incomplete, but no transaction is half reverted: "+
-		"run the same command again", err)
+		`run the same command again, and add --by-value if it then reports rows as "rewritten"`, err)
 }
 
 // report prints the lines of the changes that stay to standard output, and a summary to standard error.

@@ -14,8 +14,8 @@ type timeFlag struct {
 	isLatest bool
 }
 
-// timeLayouts has RFC 3339, and the forms in which date, Git, PostgreSQL and Go print a time. Fractions of a second are
-// optional in all. Abbreviations other than UTC are missing, because they are ambiguous.
+// timeLayouts has RFC 3339, and the forms in which "date -Iseconds", Git, PostgreSQL and Go print a time. Fractions of
+// a second are optional in all. Abbreviations other than UTC are missing, because they are ambiguous.
 var timeLayouts = []string{
 	"2006-01-02T15:04:05Z07:00", "2006-01-02T15:04:05Z0700", "2006-01-02T15:04:05Z07", "2006-01-02T15:04Z07:00",
 }

@@ -54,7 +54,9 @@ func (m *Manager) exportChanges(ctx context.Context, request tablebackup.Changes
 	defer cancel()
 
 	t, err := m.topologyAfter(roundCtx, max(request.Version, 1))
-	if err != nil {
+	if err != nil && request.Version > 0 {
+		return nil, fmt.Errorf("%w: if the cluster runs on older copies of its volumes, start a new archive", err)
+	} else if err != nil {
 		return nil, err
 	}
 	known := request

@@ -18,6 +18,7 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
+	"regexp"
 	"strconv"
 	"strings"
 	"time"
@@ -55,6 +56,9 @@ func newName(now time.Time, suffix string) string {
 	rand.Read(random[:]) //#nosec G104 -- it never returns an error
 	return now.UTC().Format("20060102T150405Z") + "-" + hex.EncodeToString(random[:]) + suffix
 }
+
+// changesName matches the name of a file of changes, and not the side files that some programs put next to one.
+var changesName = regexp.MustCompile(`^\d{8}T\d{6}Z-[0-9a-f]{8}\` + changesSuffix + `$`)
 
 // record has exactly one of its fields.
 type record struct {
@@ -309,7 +313,7 @@ func listChanges(dir string) (names []string, _ error) {
 	for _, entry := range entries {
 		name := strings.TrimSuffix(entry.Name(), openSuffix)
 		// A copy of the directory may still have the open form of a closed file, which sorts directly after it.
-		if strings.HasSuffix(name, changesSuffix) && (len(names) == 0 || names[len(names)-1] != name) {
+		if changesName.MatchString(name) && (len(names) == 0 || names[len(names)-1] != name) {
 			names = append(names, name)
 		}
 	}

@@ -13,6 +13,7 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
+	"strings"
 	"time"
 )
 
@@ -228,6 +229,8 @@ type Timeline struct {
 	// Periods can be restored. They are in order, and Gaps has the times between and after them.
 	Periods []Period `json:"periods"`
 	Gaps    []Gap    `json:"gaps"`
+	// Incomplete has the periods in which a state machine cannot be restored, in order.
+	Incomplete []Period `json:"incomplete"`
 	// LacksFile means that a missing or damaged file causes one of the gaps. Old files may be missing before the first
 	// period, since that is how an archive is pruned.
 	LacksFile bool `json:"lacks_file"`
@@ -249,8 +252,12 @@ func (x *Index) Timeline() *Timeline {
 		if s.Cause == "" {
 			restorable = append(restorable, s.Period)
 		}
+		if s.Cause == "" && isIncomplete(s.Sources) {
+			t.Incomplete = append(t.Incomplete, s.Period)
+		}
 	}
-	t.latest = latestSpan(t.spans)
+	t.latest = latestSpan(slices.DeleteFunc(slices.Clone(t.spans), func(s placedSpan) bool { return s.Cause != "" }))
+	t.Incomplete = union(t.Incomplete)
 	slices.Sort(t.ClusterIDs)
 	t.ClusterIDs, t.repeated, restorable = slices.Compact(t.ClusterIDs), repeatedTimes(t.spans), union(restorable)
 	for _, repeated := range t.repeated {
@@ -270,15 +277,14 @@ func (x *Index) Timeline() *Timeline {
 	return t
 }
 
-// latestSpan returns the restorable span that ends last, or nil. Within an archive, the last setting of the clock
+// latestSpan returns the span that ends last, or nil. Within an archive, the last setting of the clock
 // counts before the time, which may have been far ahead.
 func latestSpan(spans []placedSpan) (latest *placedSpan) {
 	byArchive := make(map[string]*placedSpan)
 	for i := range spans {
 		s := &spans[i]
 		known := byArchive[s.file.Archive]
-		isNewer := known == nil || cmp.Or(cmp.Compare(s.Stepped, known.Stepped), s.To.Compare(known.To)) > 0
-		if s.Cause == "" && isNewer {
+		if known == nil || cmp.Or(cmp.Compare(s.Stepped, known.Stepped), s.To.Compare(known.To)) > 0 {
 			byArchive[s.file.Archive] = s
 		}
 	}
@@ -340,6 +346,35 @@ func (t *Timeline) Latest() (time.Time, error) {
 		return time.Time{}, fmt.Errorf("no moment can be restored, because %s", t.spans[len(t.spans)-1].Cause)
 	}
 	return time.Time{}, errors.New("no moment can be restored yet: wait until the archiver has ended its full backup")
+}
+
+// End returns the last time of which the directory knows, which is what an operator means by "latest". If that is in a
+// gap, a restore thus refuses it instead of quietly choosing an older time. The error names the times to use instead if
+// the directory has no clear end.
+func (x *Index) End() (time.Time, error) {
+	t := x.Timeline()
+	if _, err := t.Latest(); err != nil {
+		return time.Time{}, err
+	}
+	if len(t.ClusterIDs) > 1 {
+		var ends []string
+		for _, id := range t.ClusterIDs {
+			isOther := func(s placedSpan) bool { return s.Cause != "" || s.file.ClusterID != id }
+			if s := latestSpan(slices.DeleteFunc(slices.Clone(t.spans), isOther)); s != nil {
+				ends = append(ends, fmt.Sprintf("%s for cluster %s", FormatTime(s.Rounded().To), id))
+			}
+		}
+		return time.Time{}, fmt.Errorf(`%s has the archives of several clusters: replace "latest" with %s`,
+			x.dir, strings.Join(ends, ", or with "))
+	}
+	last := latestSpan(t.spans)
+	for _, name := range slices.Sorted(maps.Keys(x.damage)) {
+		if name > last.file.Name {
+			return time.Time{}, fmt.Errorf(`%w, or replace "latest" with %s`,
+				x.damage[name], FormatTime(t.latest.Rounded().To))
+		}
+	}
+	return last.To, nil
 }
 
 // find returns the span with a moment. The error names the nearest moments that have one.

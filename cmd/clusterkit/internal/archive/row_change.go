@@ -47,7 +47,7 @@ func (x *Index) RowChanges(
 	runs, known := timeline.runsIn(period), make(map[string]bool)
 	if len(runs) == 0 {
 		_, err := timeline.find(period.From)
-		return nil, err
+		return nil, fmt.Errorf("the archive has no part of that period: %w", err)
 	}
 	for i, r := range runs {
 		l := lister{period: period, names: tables, known: known, visit: visit}

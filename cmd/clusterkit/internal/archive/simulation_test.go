@@ -310,7 +310,7 @@ func (m *model) checkPromise(index *Index, at time.Time) {
 
 // checkLatest checks that the newest moment has all writes, whatever the clock has shown before.
 func (m *model) checkLatest(index *Index) {
-	latest, err := index.Timeline().Latest()
+	latest, err := index.End()
 	must(m.t, err)
 	restored, err := m.restore(index, latest)
 	must(m.t, err)
@@ -481,6 +481,14 @@ func TestArchive_RefusesOnlyTheOutageAfterAWriteThatItHadNotRead(t *testing.T) {
 	}
 	m.checkPromise(index, gaps[0].From)
 	m.checkPromise(index, gaps[0].To)
+
+	// The write seems to follow a bad deploy that began in the outage.
+	sinceDeploy := Period{From: gaps[0].From.Add(time.Second), To: m.wallTime()}
+	reported, err := index.RowChanges(t.Context(), []string{modelTable}, sinceDeploy, modelReader(index),
+		func(RowChange) error { return nil })
+	if len(reported) != 1 || err != nil {
+		t.Errorf("the list of changes has the gaps %v and the error %v, want that gap", reported, err)
+	}
 }
 
 // The files of the wrong year sort last for ever, and no retention by age deletes them.

@@ -17,7 +17,7 @@ const (
 	// clockTolerance is how far two clocks may move apart before the archive records that.
 	clockTolerance = 100 * time.Millisecond
 	// clockRateMargin allows a node's clock to run faster than the archiver's by one part in so many. That is twice
-	// what NTP corrects.
+	// what NTP corrects. The margin alone exceeds MaxLoss for a change that is read 33 minutes late.
 	clockRateMargin = 1000
 )
 
@@ -99,6 +99,13 @@ type Source struct {
 
 // IsFull reports whether the file is a full backup.
 func (s Source) IsFull() bool { return s.Partitions == nil }
+
+func isIncomplete(sources []Source) bool {
+	return slices.ContainsFunc(sources, func(source Source) bool { return source.IsIncomplete })
+}
+
+// IsIncomplete reports whether the sources lack a part of a state machine.
+func (s *State) IsIncomplete() bool { return isIncomplete(s.Sources) }
 
 // sourceOf returns the index of the newest source that has a partition, or -1.
 func sourceOf(sources []Source, partition int) int {
@@ -222,7 +229,7 @@ func (r *Round) addPage(page *tablebackup.Page, known partition, complete time.T
 		earliest := later(complete, last.Earliest.Add(max(entry.Clock-last.Clock, 0)))
 		if from, to := earliest.Add(MaxLoss), r.timeOf(page, entry); from.Before(to) {
 			r.Uncertain = r.Uncertain.including(Gap{Period: Period{From: from, To: to}, Cause: fmt.Sprintf(
-				"%s had an outage while the archiver could not read it, so the times of its changes are unknown",
+				"%s had an outage, or the archiver was away for long, so the times of its changes are uncertain",
 				topology.PartitionID(page.Partition))})
 		}
 	}
@@ -416,13 +423,12 @@ func (s *State) NeededExport() *Source {
 		return needed
 	}
 	age := s.Time.Sub(s.Sources[0].Began).Abs() // The clock may have been set back.
-	isIncomplete := slices.ContainsFunc(s.Sources, func(source Source) bool { return source.IsIncomplete })
 	lacking := s.partitionsWithoutSource()
 	switch {
 	case len(lacking) > 0 && len(lacking) < len(s.Partitions):
 		needed.Partitions = lacking // That ends the gap sooner than a full backup, even if one is due.
 		return needed
-	case len(lacking) > 0 || age >= fullBackupInterval || (isIncomplete && age >= incompleteBackupInterval):
+	case len(lacking) > 0 || age >= fullBackupInterval || (s.IsIncomplete() && age >= incompleteBackupInterval):
 		return needed
 	}
 	return nil

@@ -35,7 +35,7 @@ var outcomeTexts = [...]struct{ name, explanation string }{
 	Rewritten: {"rewritten", "the row has the listed value, but from a later write. " +
 		"If that was a revert or a restore, pass --by-value"},
 	TransactionLeft: {"transaction_left", "another change of the transaction stays. " +
-		"To revert this one alone, pass --partial"},
+		"If that cannot be resolved, --partial reverts this one alone"},
 	NewerLeft: {"newer_left", "a newer listed change of the row stays"},
 	TooLarge: {"too_large", "the old values of the transaction do not fit in one write. " +
 		"To revert them one by one, pass --partial"},
