@@ -8,6 +8,7 @@ import (
 	"io"
 	"os"
 	"os/exec"
+	"slices"
 )
 
 // RunCLI builds CLIProgram and runs one of its commands against the node, which must not use TLS.
@@ -19,7 +20,7 @@ func (n *Node) RunCLI(ctx context.Context, stdout io.Writer, args ...string) err
 	}
 	var stderr bytes.Buffer
 	cmd := exec.CommandContext(ctx, program, args...) //#nosec G204 -- a program of this checkout
-	cmd.Args = append(cmd.Args, "--addr", n.Addr(HTTP), "--token-in-clear")
+	cmd.Args = append(cmd.Args, n.cliFlags()...)
 	cmd.Env = append(os.Environ(), "CLUSTERKIT_TOKEN="+n.Token())
 	cmd.Stdout = stdout
 	cmd.Stderr = &stderr
@@ -28,6 +29,19 @@ func (n *Node) RunCLI(ctx context.Context, stdout io.Writer, args ...string) err
 	}
 	return nil
 }
+
+// StartCLI is like RunCLI, but runs the command in the background, and appends its output to the file log.
+func (n *Node) StartCLI(ctx context.Context, log string, args ...string) (*Process, error) {
+	program, err := Build(ctx, CLIProgram)
+	if err != nil {
+		return nil, err
+	}
+	p := &Process{Args: slices.Concat([]string{program}, args, n.cliFlags()), Log: log}
+	p.Setenv("CLUSTERKIT_TOKEN", n.Token())
+	return p, p.Start()
+}
+
+func (n *Node) cliFlags() []string { return []string{"--addr", n.Addr(HTTP), "--token-in-clear"} }
 
 // Backup writes a backup of the node's cluster to a file, with RunCLI. After an error the file is incomplete.
 func (n *Node) Backup(ctx context.Context, path string) error {

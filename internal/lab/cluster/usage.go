@@ -43,6 +43,21 @@ func ReadUsage(nodes []*Node) (Usage, error) {
 	return total, nil
 }
 
+// WaitPeakResident waits until the process has exited, and returns the most memory that it has used, in bytes. It
+// polls /proc, because the figure that Linux reports at the exit includes the memory of the parent before the exec.
+func (p *Process) WaitPeakResident(ctx context.Context) (peak float64, err error) {
+	err = Poll(ctx, "the exit of "+p.Args[0], func() error {
+		pid := p.PID()
+		if pid == 0 {
+			return nil
+		}
+		kilobytes, _ := procField(pid, "status", "VmHWM") // the process may have just exited
+		peak = max(peak, 1024*kilobytes)
+		return errors.New("it is still running")
+	})
+	return peak, err
+}
+
 // Costs has one figure for each node in each of its fields.
 type Costs struct {
 	// CPU is in percent of a core.
