@@ -6,7 +6,7 @@
 #   bench/report.sh loads ycsb    # some steps
 #   bench/report.sh publish       # only the pages
 #
-# Run it on an otherwise idle Linux machine, with TMPDIR on a disk. The step failover needs root.
+# Run it on an otherwise idle Linux machine, with TMPDIR on a disk. The steps failover and archive need root.
 # A step that fails does not stop the others, but makes the exit status 1.
 #
 # All nodes and the client share the machine. The data fits in the kernel's page cache, and no system uses TLS. Every
@@ -64,6 +64,7 @@ step join bin/bench join -megabytes 1000 -rounds 3 -plots bin/plots &&
 step slow bin/bench slow -system table -rounds 3
 step slow-store bin/bench slow -system store-blocked,store-slow -rounds 3
 step store bin/bench store -rounds 5
+step archive bin/bench archive
 step footprint bin/bench footprint
 step lookup bin/bench lookup
 step hook bin/bench form -system plain -joins 1 -kill -rounds 3

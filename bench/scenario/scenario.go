@@ -12,7 +12,7 @@ import (
 func All(peers Peers) []command.Group {
 	return []command.Group{
 		{Title: "Start here", Commands: []command.Command{
-			suiteCommand(peers), runCommand(peers), failoverCommand, joinCommand, storeCommand,
+			suiteCommand(peers), runCommand(peers), failoverCommand, joinCommand, storeCommand, archiveCommand,
 		}},
 		{Title: "Demonstrations", Commands: []command.Command{demoCommand, tourCommand}},
 		{Title: "The control plane", Commands: []command.Command{
