@@ -228,6 +228,45 @@ func TestChanges_EndAtADropAndAtASplit(t *testing.T) {
 	})
 }
 
+// The promoted replica has the reader's position, so its log seems to continue. It lacks a later write, though, which
+// was acknowledged and is in an export. The next write takes that one's index, and would pass for exported.
+func TestChanges_EndAtALossAfterThePositionOfTheReader(t *testing.T) {
+	runAPI(t, apiConfig{}, func(l *apiLab) {
+		must(l.T, l.kit(1).Admin().Configure(l.ctx, clusterkit.Settings{ReplicationFactor: 2}))
+		l.Copies(2)
+		must(l.T, l.kit(1).Admin().PauseRebalancing(l.ctx, 0, ""))
+		time.Sleep(time.Second) // A move may have begun.
+		const lost = 1
+		key := l.keyOn(lost)
+		p, err := l.kit(lost).GetPartition(key)
+		must(l.T, err)
+		stale, bystander := 2, 3
+		if p.Replica("node-2") == nil {
+			stale, bystander = 3, 2
+		}
+		a := l.on(bystander)
+		r := newChangeReader(l.T, a.numbers.service)
+		l.Crash(stale)
+		must(l.T, a.numbers.Set(l.ctx, key, 1))
+		export := exportedTables{t: l.T}
+		export.finish(a.numbers.service)
+		if got := export.keys(l.T); !slices.Equal(got, []string{"numbers/" + key}) {
+			l.T.Fatalf("the export has the keys %q", got)
+		}
+
+		l.Crash(lost)
+		l.Start(stale)
+		l.Await(time.Minute, "the operator has promoted the stale replica", func() bool {
+			return l.kit(bystander).Admin().PromoteReplica(l.ctx, fmt.Sprint("node-", stale), p.ID) == nil
+		})
+		l.wantAbsent(a, key)
+
+		if got := r.read(a.numbers.service); !strings.Contains(got.Interruption, p.ID+" may have lost") {
+			l.T.Errorf("got the interruption %q and the gaps %q, want the loss", got.Interruption, r.gaps)
+		}
+	})
+}
+
 func TestChanges_IncludeTheLargestTransactionAmongABacklog(t *testing.T) {
 	runAPI(t, apiConfig{options: NodeOptions{RetainBytes: 64 << 20}, volatile: true}, func(l *apiLab) {
 		a := l.on(1)

@@ -81,7 +81,7 @@ type Changes struct {
 	Version uint64 `json:"version"`
 	// Partitions is the number of partitions in that version.
 	Partitions int `json:"partitions"`
-	// Interruption, unless it is empty, names a split, a drop or a restore since the request's version. No log
+	// Interruption, unless it is empty, names a split, a drop, a restore or a loss since the request's version. No log
 	// describes those, so the reader needs a new backup. The response then has no pages.
 	Interruption string `json:"interruption,omitempty"`
 	// Catalog has the Tables and the Hash of that version. It is nil if the version is that of the request.

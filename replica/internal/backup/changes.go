@@ -22,7 +22,7 @@ import (
 //
 //  1. The node waits until it has version 70, and reads one page from the log of each partition; see round.go.
 //  2. The newest page comes from a primary with version 72, so the node waits for that version too.
-//  3. It looks for a split, a drop or a restore after version 70. If there is one, it responds without pages.
+//  3. It looks for a split, a drop, a restore or a loss after version 70. If there is one, it responds without pages.
 //
 // A primary logs the consequences of such an event only after it has the event's version. A response with pages
 // therefore has no entry from after one.
@@ -107,6 +107,13 @@ func (m *Manager) topologyAfter(ctx context.Context, version uint64) (*topology.
 func findInterruption(t *topology.Topology, known tablebackup.ChangesRequest) string {
 	if len(t.Partitions) != len(known.Positions) {
 		return fmt.Sprintf("the partitions have changed from %d to %d", len(known.Positions), len(t.Partitions))
+	}
+	for _, p := range t.Partitions {
+		// The log may still have the reader's position. It then shows no sign of the later writes that it has lost,
+		// although an export may have them.
+		if p.LossIndex > known.Version {
+			return p.ID + " may have lost acknowledged writes"
+		}
 	}
 	for _, table := range t.Tables {
 		if table.RestoredAt > known.Version {

@@ -18,6 +18,7 @@ func TestFindInterruption_NamesOnlyWhatNoLogDescribes(t *testing.T) {
 	for name, test := range map[string]struct {
 		partitions int
 		restoredAt uint64
+		lossIndex  uint64
 		dropped    drops
 		want       string
 	}{
@@ -25,6 +26,8 @@ func TestFindInterruption_NamesOnlyWhatNoLogDescribes(t *testing.T) {
 		"split":             {partitions: 4, want: "from 2 to 4"},
 		"known restore":     {partitions: 2, restoredAt: 70},
 		"restore":           {partitions: 2, restoredAt: 71, want: `replaced table "stock"`},
+		"known loss":        {partitions: 2, lossIndex: 70},
+		"loss":              {partitions: 2, lossIndex: 71, want: "partition-1 may have lost"},
 		"known drop":        {partitions: 2, dropped: drops{{Name: "users", Index: 70}}},
 		"drop":              {partitions: 2, dropped: drops{{Name: "users", Index: 71}}, want: `"users" was dropped`},
 		"discarded restore": {partitions: 2, dropped: drops{discarded}},
@@ -33,9 +36,10 @@ func TestFindInterruption_NamesOnlyWhatNoLogDescribes(t *testing.T) {
 		},
 	} {
 		cluster := &topology.Topology{
-			Partitions: make([]*topology.Partition, test.partitions), DroppedTables: test.dropped,
+			Partitions: slices.Repeat([]*topology.Partition{{}}, test.partitions), DroppedTables: test.dropped,
 			Tables: []*topology.Table{{Name: "stock", RestoredAt: test.restoredAt}},
 		}
+		cluster.Partitions[1] = &topology.Partition{ID: "partition-1", LossIndex: test.lossIndex}
 		known := tablebackup.ChangesRequest{Version: 70, Positions: make([]tablebackup.Position, 2)}
 		got := findInterruption(cluster, known)
 		if !strings.Contains(got, test.want) || (got == "") != (test.want == "") {
