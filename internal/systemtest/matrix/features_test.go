@@ -16,10 +16,13 @@ import (
 
 // features are the rows of the matrix.
 var features = []feature{
-	{name: "tables", dataDirs: []string{tablesDir}, hasTables: true, declare: declareTables, check: verifyTables},
+	{
+		name: "tables", dataDirs: []string{tablesDir}, hasTables: true, hasArchiver: true,
+		declare: declareTables, check: verifyTables,
+	},
 	{name: "methods", dataDirs: []string{tablesDir}, hasTables: true, declare: declareMethods, check: verifyTables},
 	{
-		name: "memory-machines", dataDirs: []string{tablesDir, machinesDir}, hasMachines: true,
+		name: "memory-machines", dataDirs: []string{tablesDir, machinesDir}, hasMachines: true, hasArchiver: true,
 		declare: declareMemoryMachines, check: compareMachines,
 	},
 	{
@@ -64,6 +67,9 @@ type feature struct {
 	dataDirs []string
 	// hasTables means that declare returns a *tablesApp, which the events for tables need.
 	hasTables bool
+	// hasArchiver means that an archiver follows the cluster during each event. Its requests could reveal a fault to
+	// the nodes, so tables and machines each keep a row without one.
+	hasArchiver bool
 	// hasLongRequests means that each failover interrupts some calls, which the program does not repeat.
 	hasLongRequests bool
 	// hasMachines means that declare returns a *machinesApp.

@@ -94,6 +94,7 @@ func TestLargeStates(t *testing.T) {
 	const size = 3
 	for _, f := range features {
 		f.padding = *stateFlag << 20
+		f.hasArchiver = false // It would hold all states in memory.
 		for _, e := range planned(slices.Clone(rollouts)) {
 			if e.whyNot(f, size) != "" || testing.Short() && e.shortSize != size {
 				continue

@@ -50,6 +50,26 @@ var mutations = []mutation{
 		cell:   "methods/kill-leader/3-nodes", symptom: "want each even one once",
 	},
 	{
+		defect: "the archiver misses a loss of writes that it has not read yet",
+		edits:  []edit{{"replica/internal/backup/changes.go", "p.LossIndex > known.Version", "false"}},
+		cell:   "tables/promote/3-nodes", symptom: "the archiver has learned of the loss",
+	},
+	{
+		defect: "the archiver misses a restore",
+		edits: []edit{{ // It must return, because a restore also leaves the record of a drop.
+			"replica/internal/backup/changes.go",
+			`fmt.Sprintf("a restore has replaced %s %q", table.Options.Kind(), table.Name)`, `""`,
+		}},
+		cell: "memory-machines/restore-machine/3-nodes", symptom: "the archiver has a silent gap",
+	},
+	{
+		defect: "only the primary's log serves the archiver",
+		edits: []edit{{
+			"replica/internal/backup/round.go", "routes.InSync(shard.Partition)", "routes.InSync(shard.Partition)[:0]",
+		}},
+		cell: "tables/pods-scale-in/3-nodes", symptom: "the archiver has a needless gap",
+	},
+	{
 		defect: "a new node is ready before an old one may stop",
 		edits:  []edit{{"internal/status/lifecycle/ready.go", "isNewOwner && t.LacksSpareCopy(p)", "false"}},
 		cell:   "tables/rolling-update/3-nodes", symptom: "the shutdown was cut short",

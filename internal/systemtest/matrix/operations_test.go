@@ -250,6 +250,7 @@ func promoteStaleReplica(w *world) {
 func (w *world) splitAfterMoves() {
 	w.t.Helper()
 	count := 2 * len(w.topology().Partitions)
+	w.isHistoryBroken = true
 	w.operate(fmt.Sprint("split ", count), func() (err error) {
 		w.await("the moves have finished", recoveryLimit, func() error {
 			err = w.admin().SplitPartitions(w.within(operationLimit), count)
@@ -264,6 +265,7 @@ func (w *world) splitAfterMoves() {
 
 func split(w *world) {
 	count := 2 * len(w.topology().Partitions)
+	w.isHistoryBroken = true
 	w.operate(fmt.Sprint("split ", count), func() error {
 		return w.admin().SplitPartitions(w.within(operationLimit), count)
 	})
@@ -305,9 +307,11 @@ func drop(w *world) {
 		}
 		return w.cluster.App(nodes[0]).(extensible).extraStore()
 	}
-	keys := []string{"a", "b", "c", "d", "e", "f", "g", "h"}
+	var keys []string
 	extra := deploy(largerRelease)
-	for _, key := range keys {
+	for range 8 {
+		key := w.load.newKey()
+		keys = append(keys, key)
 		w.must("write", extra.call(w.within(callLimit), key))
 	}
 	deploy(usualRelease)
@@ -324,6 +328,7 @@ func drop(w *world) {
 
 func (w *world) dropExtra() {
 	w.t.Helper()
+	w.isHistoryBroken = true
 	w.operate("table drop extra", func() error { return w.tableAdmin().DropTable(w.within(operationLimit), "extra") })
 }
 
@@ -409,6 +414,7 @@ func (w *world) backUp() (chunks []*tablebackup.Chunk) {
 
 // restoreTable sends the requests of "clusterkit restore --table".
 func (w *world) restoreTable(backup []*tablebackup.Chunk, name string) error {
+	w.isHistoryBroken = true
 	summary := tablebackup.NewSummary()
 	for _, chunk := range backup {
 		w.must("read the backup", summary.Add(chunk))
