@@ -62,6 +62,15 @@ var archiveEvents = []archiveEvent{
 			d.WaitHealthy()
 		}
 	}},
+	{name: "the archiver's node is cut off from its peers", play: func(d *depot) {
+		for _, peer := range []int{1, 2} {
+			d.Cut(0, peer)
+			d.Cut(peer, 0)
+		}
+		time.Sleep(time.Second)
+		d.awaitArchive()
+		d.Heal()
+	}},
 	{name: "all nodes are replaced", play: func(d *depot) {
 		for node := range 3 {
 			mustSucceed(d.t, d.Start(node+3))

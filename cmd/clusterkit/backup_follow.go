@@ -140,6 +140,7 @@ func (a *archiver) runRound() time.Duration {
 		return 0
 	case !round.IsComplete:
 		a.reportFailure(errors.New(`some partitions do not respond: see "clusterkit status"`))
+		a.client.switchNode() // This one may be cut off from them.
 	default:
 		a.reportRecovery()
 		a.checkFiles()

@@ -74,7 +74,7 @@ func (w *world) startArchiver() (stopAndCheck func()) {
 		hasLoss := w.lossCount() > lossesBefore
 		w.expect(a.wasInterrupted || !hasLoss, "the archiver has learned of the loss")
 		w.expect(a.wasInterrupted == (hasLoss || w.isHistoryBroken),
-			"the archiver starts anew exactly after a loss, a split, a drop or a restore")
+			"the archiver starts again exactly after a loss, a split, a drop or a restore")
 		if len(a.needlessGaps) > 0 && !hasLoss {
 			w.fatalf("the archiver has a needless gap: %s", a.needlessGaps[0])
 		}

@@ -24,7 +24,7 @@
 //   - After a planned change, no owner serves before its predecessor has saved its state in memory.
 //   - A faulty build of a state machine halts its rollout, and its rollback needs no operator.
 //   - A query of all partitions finds each acknowledged key exactly once, or fails.
-//   - The copy of an archiver ends equal to the cluster. It starts anew exactly after a loss, a split, a drop or a
+//   - The copy of an archiver ends equal to the cluster. It starts again exactly after a loss, a split, a drop or a
 //     restore, and has a gap only if no in-sync replica has kept the entries.
 //   - No Write or Read runs on a store before its hook has promoted it.
 //   - Package store never overlaps two changes of a partition, and drops the partitions that a node has given up.

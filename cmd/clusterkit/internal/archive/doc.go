@@ -26,8 +26,8 @@
 // # Gaps
 //
 // The other gaps come from changes that the archiver cannot get. If no replica has the entries of a partition any more,
-// the archiver exports that partition again. After a split, a drop or a restore, it takes a new full backup. No moment
-// can be restored until that export has ended.
+// the archiver exports that partition again. After a split, a drop, a restore or a loss, it takes a new full backup. No
+// moment can be restored until that export has ended.
 //
 // state.go has those decisions, without I/O. writer.go and file.go store their results. index.go finds the periods that
 // can be restored, merge.go restores a moment, and row_change.go lists the changes of a period.
