@@ -472,6 +472,10 @@ func TestArchive_SaysThatAStoreIsOnlyInTheFullBackups(t *testing.T) {
 				mustSucceed(t, err)
 				wantContains(t, "the output", output, "The store is only in the full backups")
 				s.wantRows(saved)
+				d.awaitArchive()
+				if gaps := fmt.Sprint(d.mustVerify().Gaps); !strings.Contains(gaps, "restore") {
+					t.Errorf("got the gaps %s, want one for the restore, which needs a new full backup", gaps)
+				}
 			})
 		})
 	}

@@ -58,6 +58,9 @@ type archiver struct {
 	lastGapEnd             time.Time
 	hasWarnedOfClock       bool
 	hasNotedStore          bool
+	// store is the value for Response.Store as of the topology version storeVersion.
+	store        string
+	storeVersion uint64
 
 	// export is the one that runs, or whose result no round has taken yet. It is nil if there is none.
 	export         *runningExport
@@ -169,6 +172,7 @@ func (a *archiver) storeRound() (round archive.Round, hasMore bool, err error) {
 	if !a.lastEnd.IsZero() {
 		response.ClockStep = end.Sub(a.lastEnd) - ended.Sub(a.lastEndElapsed)
 	}
+	response.Store = a.identifyStore(page)
 	if round, err = state.NextRound(response); err != nil {
 		return round, false, err
 	}
@@ -186,8 +190,7 @@ func (a *archiver) storeRound() (round archive.Round, hasMore bool, err error) {
 	}
 	a.reportRound(&round, wasInGap, gaps)
 	a.reportClock(changes.Time, end)
-	a.reportStore(page.OmitsOwnStore)
-	return round, changes.More || changes.Interruption != "", nil
+	return round, changes.More || (round.Interruption != "" && !round.IsComplete), nil
 }
 
 // readChanges makes one request for changes. A cluster without tables has none, but may have a store.
@@ -372,21 +375,28 @@ func (a *archiver) reportClock(nodeTime, now time.Time) {
 	}
 }
 
-// reportStore says once that the archive lacks the changes of the program's own store.
-func (a *archiver) reportStore(hasOwnStore bool) {
-	if !hasOwnStore || a.hasNotedStore {
-		return
+// identifyStore returns the value for Response.Store. It asks a node only if the topology has changed. It also says
+// once that the archive lacks the changes of the program's own store.
+func (a *archiver) identifyStore(page exportPage) string {
+	if !page.OmitsOwnStore || page.Version == a.storeVersion {
+		return a.store
 	}
 	ctx, cancel := context.WithTimeout(a.env.ctx, roundInterval)
 	defer cancel()
 	client := batchClient{apiClient: a.client.apiClient}
-	switch store, err := client.findStore(ctx); {
-	case err != nil:
-		return
-	case store != nil:
-		a.logger.Warn("the store is only in the daily full backups, so a restore loses its writes since the last one")
-	default:
-		a.logger.Warn("the archive does not include the program's own store, because that only uses the hooks")
+	client.minVersion = page.Version
+	source, err := client.findStore(ctx)
+	if err != nil {
+		return a.store // The next round asks again.
 	}
-	a.hasNotedStore = true
+	note := "the archive does not include the program's own store, because that only uses the hooks"
+	if a.storeVersion = page.Version; source != nil {
+		a.store = fmt.Sprintf("%v, after the restore %q", source.Layout, source.LastRestore)
+		note = "the store is only in the daily full backups, so a restore loses its writes since the last one"
+	}
+	if !a.hasNotedStore {
+		a.hasNotedStore = true
+		a.logger.Warn(note)
+	}
+	return a.store
 }

@@ -90,15 +90,19 @@ type summary struct {
 	After uint64 `json:"after"`
 	Last  uint64 `json:"last"`
 	Spans []span `json:"spans"`
+	// Undecided is the gap with which the archive ends unless another file follows, or nil.
+	Undecided *span `json:"undecided"`
 }
 
 func (h *header) summary() summary {
-	return summary{label: h.label, After: h.State.Rounds, Last: h.State.Rounds}
+	return summary{label: h.label, After: h.State.Rounds, Last: h.State.Rounds, Undecided: h.State.undecided()}
 }
 
-// addRound adds the spans of the next round. It joins those that differ only in their times.
-func (s *summary) addRound(spans []span) {
-	s.Last++
+// addRound applies the next round to a state, and adds and returns its spans. It joins those that differ only in their
+// times.
+func (s *summary) addRound(state *State, round *Round) []span {
+	spans := state.apply(round)
+	s.Last, s.Undecided = s.Last+1, state.undecided()
 	for _, next := range spans {
 		if last := len(s.Spans) - 1; last >= 0 && s.Spans[last].continuesWith(next) {
 			s.Spans[last].To, s.Spans[last].Last = next.To, next.Last
@@ -106,6 +110,7 @@ func (s *summary) addRound(spans []span) {
 			s.Spans = append(s.Spans, next)
 		}
 	}
+	return spans
 }
 
 func (s span) continuesWith(next span) bool {
@@ -145,6 +150,9 @@ func encodeEnd(s *summary) []byte {
 // ErrDamaged means that a file of the archive has other contents than the archiver wrote.
 var ErrDamaged = errors.New("is damaged")
 
+// errUnfinished marks the damage that the end of an open file has while the archiver writes it, and after a crash.
+var errUnfinished = errors.New("the archiver has not finished it")
+
 func damaged(name, reason string) error {
 	return fmt.Errorf("the file %s %w (%s): replace it with an intact copy", name, ErrDamaged, reason)
 }
@@ -159,7 +167,7 @@ type changesFile struct {
 	file   *os.File
 	isOpen bool
 	size   int64
-	// frames is positioned at offset, which is the end of the last intact frame.
+	// frames is positioned at offset, which is the end of the last frame that was read.
 	frames *bufio.Reader
 	offset int64
 }
@@ -198,40 +206,63 @@ func (f *changesFile) readFormat() error {
 	text, hasPrefix := strings.CutPrefix(string(line), formatPrefix)
 	format, err := strconv.Atoi(strings.TrimSuffix(text, "\n"))
 	if !hasPrefix || err != nil {
-		return damaged(f.name, "it does not begin like a file of changes")
+		return f.damagedEnd("it does not begin like a file of changes")
 	}
 	f.offset = int64(len(line))
 	return version.Only(formatVersion).CheckStored("the file "+f.name+" has format version", format)
 }
 
+// damagedEnd returns the error for damage that no intact record is known to follow.
+func (f *changesFile) damagedEnd(reason string) error {
+	if f.isOpen {
+		return errors.Join(damaged(f.name, reason), errUnfinished)
+	}
+	return damaged(f.name, reason)
+}
+
 // next returns the next record. The error is ErrDamaged if there is none.
 func (f *changesFile) next() (r record, _ error) {
-	var prefix [frameHeaderBytes]byte
-	if f.size-f.offset < frameHeaderBytes {
-		return r, damaged(f.name, "it ends early")
+	compressed, isIntact, err := f.nextFrame()
+	if err != nil {
+		return r, err
 	}
-	if _, err := io.ReadFull(f.frames, prefix[:]); err != nil {
-		return r, fmt.Errorf("read %s: %w", f.name, err)
+	if !isIntact {
+		const reason = "a checksum does not match"
+		if _, isNextIntact, _ := f.nextFrame(); isNextIntact { // A crash can only have damaged the last frame.
+			return r, damaged(f.name, reason)
+		}
+		return r, f.damagedEnd(reason)
 	}
-	length := int64(binary.BigEndian.Uint32(prefix[:]))
-	if length > min(f.size-f.offset-frameHeaderBytes, maxRecordBytes) {
-		return r, damaged(f.name, "it ends early")
-	}
-	compressed := make([]byte, length)
-	if _, err := io.ReadFull(f.frames, compressed); err != nil {
-		return r, fmt.Errorf("read %s: %w", f.name, err)
-	}
-	size, err := s2.DecodedLen(compressed)
-	isIntact := crc32.Checksum(compressed, castagnoli) == binary.BigEndian.Uint32(prefix[4:])
-	if !isIntact || err != nil || size > maxRecordBytes {
-		return r, damaged(f.name, "a checksum does not match")
+	if size, err := s2.DecodedLen(compressed); err != nil || size > maxRecordBytes {
+		return r, damaged(f.name, "a record is malformed")
 	}
 	encoded, err := s2.Decode(nil, compressed)
 	if err != nil || cbor.Unmarshal(encoded, &r) != nil {
 		return r, damaged(f.name, "a record is malformed")
 	}
-	f.offset += frameHeaderBytes + length
 	return r, nil
+}
+
+// nextFrame returns the content of the next frame, and whether that matches its checksum.
+func (f *changesFile) nextFrame() (content []byte, isIntact bool, _ error) {
+	var prefix [frameHeaderBytes]byte
+	if f.size-f.offset < frameHeaderBytes {
+		return nil, false, f.damagedEnd("it ends early")
+	}
+	if _, err := io.ReadFull(f.frames, prefix[:]); err != nil {
+		return nil, false, fmt.Errorf("read %s: %w", f.name, err)
+	}
+	length := int64(binary.BigEndian.Uint32(prefix[:]))
+	if length > min(f.size-f.offset-frameHeaderBytes, maxRecordBytes) {
+		return nil, false, f.damagedEnd("it ends early")
+	}
+	content = make([]byte, length)
+	if _, err := io.ReadFull(f.frames, content); err != nil {
+		return nil, false, fmt.Errorf("read %s: %w", f.name, err)
+	}
+	f.offset += frameHeaderBytes + length
+	// A power failure can leave zeros, which would pass for an empty frame.
+	return content, length > 0 && crc32.Checksum(content, castagnoli) == binary.BigEndian.Uint32(prefix[4:]), nil
 }
 
 // readSummary returns the summary. It reads the rounds only if the file is open.
@@ -279,7 +310,7 @@ func (f *changesFile) replay(visit func(before *State, round *Round) error) (c c
 		c.roundsEnd = f.offset
 		r, err := f.next()
 		switch {
-		case f.isOpen && (errors.Is(err, ErrDamaged) || r.Summary != nil):
+		case errors.Is(err, errUnfinished) || (f.isOpen && r.Summary != nil):
 			return c, nil
 		case err != nil:
 			return c, err
@@ -293,7 +324,7 @@ func (f *changesFile) replay(visit func(before *State, round *Round) error) (c c
 				return c, err
 			}
 		}
-		c.summary.addRound(c.state.apply(r.Round))
+		c.summary.addRound(&c.state, r.Round)
 	}
 }
 

@@ -23,7 +23,7 @@ func sampleRounds() []Round {
 	at := func(second int) time.Time { return modelStart.Add(time.Duration(second)*time.Second + 1) }
 	rounds := []Round{
 		{
-			Interruption: "the archive begins", Partitions: 1,
+			Interruption: "the archive begins", Partitions: 1, Store: "a store",
 			Catalog: &Catalog{Tables: []topology.Table{{Name: modelTable}}, Hash: "xxhash", EmptyMachine: []byte{1}},
 			Pages:   []tablebackup.Page{{Through: tablebackup.Position{Epoch: 1, Index: 6}, Gap: "no position"}},
 		},
@@ -54,7 +54,7 @@ func sampleFile() []byte {
 	content, described := encodeStart(&h), h.summary()
 	for _, round := range rounds[2:] {
 		content = appendFrame(content, record{Round: &round})
-		described.addRound(h.State.apply(&round))
+		described.addRound(&h.State, &round)
 	}
 	return append(content, encodeEnd(&described)...)
 }
@@ -125,6 +125,19 @@ func TestFile_ShowsEveryChangedByteAndEveryCut(t *testing.T) {
 		if !isRefused(changed) || !isRefused(content[:i]) {
 			t.Errorf("a change or a cut at byte %d of %d goes unnoticed", i, len(content))
 		}
+	}
+}
+
+func TestFile_ThatIsOpenShowsDamageBeforeItsLastRound(t *testing.T) {
+	t.Parallel()
+	dir, content := t.TempDir(), sampleFile()
+	lastRound := bytes.Index(content, appendFrame(nil, record{Round: &sampleRounds()[3]}))
+	content[lastRound-1] ^= 4
+	saveSample(t, dir, openSuffix, content)
+	index, err := Open(dir)
+	must(t, err)
+	if damage, err := index.Verify(t.Context(), func(string) {}); len(damage) != 1 || err != nil {
+		t.Errorf("got the damage %v and the error %v, want the file", damage, err)
 	}
 }
 

@@ -46,7 +46,7 @@ func readIndex(dir string) (*Index, error) {
 		switch file, err := readSummary(dir, name); {
 		case err == nil:
 			x.files[name] = file
-		case !exists(filepath.Join(dir, name)) && (errors.Is(err, ErrDamaged) || !x.hasOpen(name)):
+		case errors.Is(err, errUnfinished) || (!exists(filepath.Join(dir, name)) && !x.hasOpen(name)):
 			// The archiver has not written the header yet, or the file was old and has just been deleted.
 		case errors.Is(err, ErrDamaged):
 			x.damage[name] = err
@@ -186,7 +186,10 @@ func (x *Index) spans() (spans []placedSpan) {
 		after uint64
 		end   error
 	}
-	reaches, sourceErrors := make(map[string]reach), make(map[string]error)
+	reaches, sourceErrors, isContinued := make(map[string]reach), make(map[string]error), make(map[string]bool)
+	for _, file := range x.files {
+		isContinued[file.Previous] = true
+	}
 	for _, file := range slices.SortedFunc(maps.Values(x.files), func(a, b summary) int {
 		return cmp.Or(cmp.Compare(a.After, b.After), cmp.Compare(a.Last, b.Last), cmp.Compare(a.Name, b.Name))
 	}) {
@@ -210,6 +213,9 @@ func (x *Index) spans() (spans []placedSpan) {
 				placed.Cause = err.Error()
 			}
 			spans = append(spans, placed)
+		}
+		if file.Undecided != nil && !isContinued[file.Name] {
+			spans = append(spans, placedSpan{span: *file.Undecided, file: &file})
 		}
 	}
 	return spans
@@ -260,6 +266,9 @@ func (x *Index) Timeline() *Timeline {
 	t.Incomplete = union(t.Incomplete)
 	slices.Sort(t.ClusterIDs)
 	t.ClusterIDs, t.repeated, restorable = slices.Compact(t.ClusterIDs), repeatedTimes(t.spans), union(restorable)
+	if last := latestSpan(t.spans); last != nil && end.After(last.To) { // The clock has yet to show these again.
+		t.repeated = append(t.repeated, Period{From: last.To, To: end})
+	}
 	for _, repeated := range t.repeated {
 		restorable = without(restorable, repeated)
 	}
@@ -326,7 +335,7 @@ func repeatedTimes(spans []placedSpan) (repeated []Period) {
 func (t *Timeline) explain(p Period) (cause string, lacksFile bool) {
 	if slices.ContainsFunc(t.repeated, p.overlaps) {
 		return "the archive has these times twice, because the archiver's clock was set back, " +
-			"or because the directory has the files of two clusters", false
+			"or because the directory has the files of two clusters; a new directory ends that", false
 	}
 	for _, s := range t.spans {
 		if s.Cause != "" && s.overlaps(p) && (cause == "" || (s.lacksFile && !lacksFile)) {

@@ -20,7 +20,7 @@ import (
 
 const (
 	// scratchMemoryBytes is the size of a memtable, of which a scratch has up to two, and that of its cache.
-	scratchMemoryBytes = 32 << 20
+	scratchMemoryBytes = 8 << 20
 	// memtableEntryBytes exceeds what a memtable needs for an entry on average, besides its key and its value.
 	memtableEntryBytes = 100
 )

@@ -511,6 +511,46 @@ func TestArchive_ContinuesAfterItsClockWasAYearAhead(t *testing.T) {
 	m.checkLatest(m.index())
 }
 
+// To an archiver that starts, a clock that is ahead looks like an hour in which no client has written.
+func TestArchive_RefusesTimesThatItsClockHasYetToShowAgain(t *testing.T) {
+	t.Parallel()
+	m := newModel(t, t.TempDir())
+	for _, step := range []time.Duration{0, time.Hour, -time.Hour} {
+		m.setClock(step)
+		m.step = 0
+		m.crash(0)
+		m.runRound(0)
+		m.followFor(5)
+	}
+	must(t, m.writer.Close())
+	index := m.index()
+	m.checkLatest(index)
+	if writes, err := m.restore(index, m.wallTime().Add(time.Minute)); err == nil {
+		t.Errorf("the next minute has the writes %v", writes)
+	}
+}
+
+func TestArchive_EndsInAGapIfItHasWritesAfterItsLastMoment(t *testing.T) {
+	t.Parallel()
+	for _, down := range [][]int{{0}, {0, 1, 2}} {
+		m := newModel(t, t.TempDir())
+		m.followFor(5)
+		for _, partition := range down {
+			m.partitions[partition].isDown = true
+		}
+		m.followFor(10)
+		must(t, m.writer.Close())
+		index := m.index()
+		end, err := index.End()
+		must(t, err)
+		_, err = m.restore(index, end)
+		hasLaterWrites := len(down) < modelPartitions
+		if (err != nil) != hasLaterWrites || (len(index.Timeline().Gaps) > 0) != hasLaterWrites {
+			t.Errorf("without the partitions %v, got the gaps %v and the error %v", down, index.Timeline().Gaps, err)
+		}
+	}
+}
+
 // A full disk fails a write, of which some bytes may remain.
 func TestWriter_ContinuesAfterAFailedWrite(t *testing.T) {
 	t.Parallel()

@@ -30,6 +30,8 @@ type State struct {
 	Version  uint64  `json:"version"`
 	Revision uint64  `json:"revision"`
 	Catalog  Catalog `json:"catalog"`
+	// Store is the last Response.Store that was not empty.
+	Store string `json:"store"`
 	// Partitions is empty before the first round, after an interruption, and in a cluster without tables.
 	Partitions []partition `json:"partitions"`
 	// Sources is empty, or has a full backup and then the later exports that are still needed, oldest first.
@@ -43,6 +45,8 @@ type State struct {
 	Complete time.Time `json:"complete"`
 	// Decided is where the next span begins. It is the Start of the last round that was complete or had a ClockStep.
 	Decided time.Time `json:"decided"`
+	// Changed is the End of the last round that had entries and was not complete. It is zero once a later one was.
+	Changed time.Time `json:"changed"`
 	// Restorable is the newest moment that a restore can reach, or zero.
 	Restorable time.Time `json:"restorable"`
 	// Origin is the file of the source since which no change is missing. It is empty during a gap, and Cause says why.
@@ -126,6 +130,9 @@ type Response struct {
 	ClockStep time.Duration
 	// Revision bounds the revisions and the fencing tokens that the cluster has issued.
 	Revision uint64
+	// Store changes with each restore or split of a store of package store, which has no log that could show those.
+	// It is empty without such a store, or if the archiver has not asked.
+	Store string
 	// Exported is an export that has ended before Start, and that no round has taken yet, or nil.
 	Exported *Source
 }
@@ -139,6 +146,8 @@ type Round struct {
 	// Version is that of the topology. It is 0 if the next request must ask where the logs end.
 	Version  uint64 `json:"version,omitempty"`
 	Revision uint64 `json:"revision,omitempty"`
+	// Store is empty unless it differs from that of the State.
+	Store string `json:"store,omitempty"`
 	// Interruption, unless it is empty, says why the archive needs a new full backup. It has Partitions from then on.
 	Interruption string             `json:"interruption,omitempty"`
 	Partitions   int                `json:"partitions,omitempty"`
@@ -180,7 +189,13 @@ func (s *State) NextRound(response Response) (Round, error) {
 	if round.ClockStep.Abs() <= clockTolerance {
 		round.ClockStep = 0
 	}
-	if round.Interruption = response.Interruption; round.Interruption != "" {
+	if round.Interruption = response.Interruption; response.Store != s.Store {
+		round.Store = response.Store
+	}
+	if round.Store != "" && s.Rounds > 0 {
+		round.Interruption = cmp.Or(round.Interruption, "the store is new, or has had a restore or a split")
+	}
+	if round.Interruption != "" {
 		return round, nil
 	}
 	round.Version = response.Version
@@ -267,6 +282,7 @@ type span struct {
 func (s *State) apply(round *Round) (decided []span) {
 	s.Rounds++
 	s.Version, s.Revision = round.Version, max(s.Revision, round.Revision)
+	s.Store = cmp.Or(round.Store, s.Store)
 	if round.Catalog != nil {
 		s.Catalog = *round.Catalog
 	}
@@ -285,9 +301,20 @@ func (s *State) apply(round *Round) (decided []span) {
 	}
 	s.Time = round.End
 	if round.IsComplete {
+		s.Changed = time.Time{}
 		decided = append(decided, s.complete(round)...)
+	} else if slices.ContainsFunc(round.Pages, func(page tablebackup.Page) bool { return len(page.Entries) > 0 }) {
+		s.Changed = round.End
 	}
 	return decided
+}
+
+// undecided returns the gap from the last decided time to the last known change, or nil if there is no such change.
+func (s *State) undecided() *span {
+	if s.Decided.IsZero() || !s.Changed.After(s.Decided) {
+		return nil
+	}
+	return new(s.gap(s.Decided, s.Changed, "the archiver has not read the changes of all partitions"))
 }
 
 func (s *State) beginGap(cause string) { s.Origin, s.Cause = "", cmp.Or(s.Cause, cause) }

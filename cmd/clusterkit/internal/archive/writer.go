@@ -139,9 +139,7 @@ func (w *Writer) Append(round *Round) (gaps []Gap, _ error) {
 		return nil, err
 	}
 	w.last.roundsEnd += int64(len(frame))
-	spans := w.last.state.apply(round)
-	w.last.summary.addRound(spans)
-	for _, span := range spans {
+	for _, span := range w.last.summary.addRound(&w.last.state, round) {
 		if span.Cause != "" {
 			gaps = append(gaps, span.Gap)
 		}
