@@ -4,12 +4,15 @@ package main
 
 import (
 	"cmp"
+	"context"
 	"encoding/json"
 	"errors"
 	"fmt"
 	"io"
 	"os"
 	"sync"
+
+	"golang.org/x/sync/errgroup"
 
 	"github.com/skshohagmiah/clusterkit/cmd/clusterkit/internal/archive"
 	"github.com/skshohagmiah/clusterkit/internal/topology"
@@ -118,17 +121,27 @@ func sourceReader(
 			if err := onHeader(header); err != nil {
 				return err
 			}
+			// Decoding a chunk takes about as long as merging it, so the next one is decoded meanwhile.
+			visits, failed := errgroup.WithContext(context.Background())
+			visits.SetLimit(1)
 			_, err = readBackupChunks(lines, len(header.Data), func(chunk backupChunk) error {
-				if chunk.Store != topology.TableStore {
-					return onOther(chunk)
+				next := func() error { return onOther(chunk) }
+				if chunk.Store == topology.TableStore {
+					tables, err := tablebackup.Parse(chunk.Data)
+					if err != nil {
+						return err
+					}
+					next = func() error { return visit(tables) }
 				}
-				tables, err := tablebackup.Parse(chunk.Data)
-				if err != nil {
-					return err
-				}
-				return visit(tables)
+				visits.Go(func() error {
+					if failed.Err() != nil {
+						return nil
+					}
+					return next()
+				})
+				return failed.Err()
 			})
-			return err
+			return cmp.Or(visits.Wait(), err)
 		})
 	}
 }
