@@ -111,6 +111,18 @@ var tables = map[string]table{
 		},
 		columns: []line{{title: "measured"}},
 	},
+	"archive": {
+		all: line{title: "`backup --follow` on three nodes", step: "archive", system: "table"},
+		rows: []line{
+			{title: "writes/s over those without it", metric: "writes with the archiver, over those without"},
+			{title: "restore of the full backup alone, s", metric: "restore of the full backup"},
+			{title: "restore with the changes, s", metric: "restore with the changes"},
+			{title: "its peak memory, MB", metric: "restore with the changes: peak memory of the CLI"},
+			{title: "wrong keys at 100 random moments", metric: "moments: wrong keys"},
+			{title: "age of the oldest write that one of them lacks, s", metric: "moments: age of the oldest lost write"},
+		},
+		columns: []line{{title: "measured"}},
+	},
 	"methods": {
 		all: line{title: "`Method`, 64 callers", step: "methods", system: "method"},
 		rows: []line{
