@@ -119,7 +119,7 @@ var tables = map[string]table{
 			{title: "restore with the changes, s", metric: "restore with the changes"},
 			{title: "its peak memory, MB", metric: "restore with the changes: peak memory of the CLI"},
 			{title: "wrong keys at 100 random moments", metric: "moments: wrong keys"},
-			{title: "age of the oldest write that one of them lacks, s", metric: "moments: age of the oldest lost write"},
+			{title: "oldest write that a moment lacks, s", metric: "moments: age of the oldest lost write"},
 		},
 		columns: []line{{title: "measured"}},
 	},

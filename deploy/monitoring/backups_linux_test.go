@@ -143,7 +143,7 @@ func (s *priceService) startArchiver() *cluster.Process {
 	cli, err := cluster.Build(s.ctx, cluster.CLIProgram)
 	must(s.t, err)
 	script := fmt.Sprintf("cd %s\n%s\nexec %s", s.dir, s.exports,
-		strings.NewReplacer("clusterkit", cli, "10.0.0.3:9464", s.metricsAddr).Replace(command))
+		strings.NewReplacer("clusterkit", cli, "10.0.0.4:9464", s.metricsAddr).Replace(command))
 	return s.start("the archiver", nil, "/bin/sh", "-c", script)
 }
 
