@@ -46,7 +46,8 @@ type Listener interface {
 	AwaitsOwnLog(p *Partition) bool
 	// SnapshotSent reports that a follower may now have a log that starts at the primary's applied position.
 	SnapshotSent(p *Partition)
-	// PrimaryTransferring reports that a move is about to revoke a sound primary, which may still propose an entry.
+	// PrimaryTransferring reports that a move is about to revoke the primary, which may still propose one entry. The
+	// move does not wait for that entry. The successor usually gets it first, but may also discard it.
 	PrimaryTransferring(p *Partition)
 	// PrimaryGaveUp reports that no entry that is unapplied now may be acknowledged. Either the role ends, or a revoked
 	// primary is about to commit with too few replicas.

@@ -25,6 +25,8 @@ type Primary struct {
 	// revoked is true while a move or a split forbids new entries.
 	revoked   bool
 	revokedAt uptime.Time
+	// optionalIndex is the last entry from Listener.PrimaryTransferring, or 0.
+	optionalIndex uint64
 	// reservedBytes is the sum of the arguments of Reserve.
 	reservedBytes int
 
@@ -177,10 +179,11 @@ func (p *Partition) updatePrimary(assignment *topology.Partition) {
 
 	revoked := assignment.Serving() != n.config.NodeID
 	if revoked && !primary.revoked {
-		// Callers wait for the successor of a faulty primary, so nothing may delay that transfer.
-		isFaulty := p.IsDamaged() || n.topology.Node(n.config.NodeID).Suspension.IsUnfit()
-		if n.topology.Splitting == nil && !isFaulty {
+		if last := p.LastIndex(); n.topology.Splitting == nil { // A split keeps the primary.
 			n.listener.PrimaryTransferring(p)
+			if p.LastIndex() > last {
+				primary.optionalIndex = p.LastIndex()
+			}
 		}
 		primary.revokedAt = n.clock.Now()
 	}

@@ -372,7 +372,11 @@ func (n *Node) Drained(index int) bool {
 		lacksEntries := func(f *follower) bool { return f.progress.Match < p.LastIndex() }
 		return n.topology.Splitting == nil || !slices.ContainsFunc(p.primary.followers, lacksEntries)
 	}
-	// A transfer with writes in flight is as safe as a failover. A split is not.
+	// A transfer with entries in flight is as safe as a failover. A split is not.
+	if n.topology.Splitting != nil {
+		return false
+	}
+	isRestOptional := p.applied.Index+1 == p.LastIndex() && p.primary.optionalIndex == p.LastIndex()
 	timedOut := n.clock.Since(p.primary.revokedAt) >= drainTimeout
-	return timedOut && n.topology.Splitting == nil && n.topology.Node(n.config.NodeID).Suspension.IsUnfit()
+	return isRestOptional || (timedOut && n.topology.Node(n.config.NodeID).Suspension.IsUnfit())
 }
