@@ -4,7 +4,8 @@ package archive
 // is the length and the CRC-32C of a record, as two big-endian 32-bit numbers, and that record in CBOR, compressed with
 // S2. The file ends with the length of its last frame, so that a reader finds the summary without reading the rounds.
 //
-// An open file has no summary yet, and its last frame may be incomplete.
+// An open file has no summary yet, and its last frame may be incomplete. A damaged length looks the same, so it
+// ends such a file early.
 
 import (
 	"bufio"
@@ -229,7 +230,7 @@ func (f *changesFile) next() (r record, _ error) {
 	if !isIntact {
 		const reason = "a checksum does not match"
 		if _, isNextIntact, _ := f.nextFrame(); isNextIntact { // A crash can only have damaged the last frame.
-			return r, damaged(f.name, reason)
+			return r, damaged(filepath.Base(f.file.Name()), reason)
 		}
 		return r, f.damagedEnd(reason)
 	}

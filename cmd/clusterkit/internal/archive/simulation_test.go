@@ -535,6 +535,9 @@ func TestArchive_EndsInAGapIfItHasWritesAfterItsLastMoment(t *testing.T) {
 	for _, down := range [][]int{{0}, {0, 1, 2}} {
 		m := newModel(t, t.TempDir())
 		m.followFor(5)
+		m.write(1)
+		m.partitions[0].isDown = true
+		m.runRound(1500 * time.Millisecond) // It brings a last write, and ends long after that.
 		for _, partition := range down {
 			m.partitions[partition].isDown = true
 		}

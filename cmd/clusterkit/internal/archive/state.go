@@ -45,7 +45,7 @@ type State struct {
 	Complete time.Time `json:"complete"`
 	// Decided is where the next span begins. It is the Start of the last round that was complete or had a ClockStep.
 	Decided time.Time `json:"decided"`
-	// Changed is the End of the last round that had entries and was not complete. It is zero once a later one was.
+	// Changed is the time of the newest entry since the last complete round, or zero.
 	Changed time.Time `json:"changed"`
 	// Restorable is the newest moment that a restore can reach, or zero.
 	Restorable time.Time `json:"restorable"`
@@ -164,6 +164,16 @@ type Round struct {
 func (r *Round) timeOf(page *tablebackup.Page, entry tablebackup.LogEntry) time.Time {
 	age := page.Age + max(page.Clock-entry.Clock, 0)
 	return r.End.Add(-age + age/clockRateMargin)
+}
+
+// newestEntry returns the latest time of an entry, or zero.
+func (r *Round) newestEntry() (newest time.Time) {
+	for i := range r.Pages {
+		for entry := range tablebackup.UnpackLog(r.Pages[i].Entries) { // NextRound has checked them.
+			newest = later(newest, r.timeOf(&r.Pages[i], entry))
+		}
+	}
+	return newest
 }
 
 func (r *Round) readingOf(page *tablebackup.Page) reading {
@@ -303,15 +313,15 @@ func (s *State) apply(round *Round) (decided []span) {
 	if round.IsComplete {
 		s.Changed = time.Time{}
 		decided = append(decided, s.complete(round)...)
-	} else if slices.ContainsFunc(round.Pages, func(page tablebackup.Page) bool { return len(page.Entries) > 0 }) {
-		s.Changed = round.End
+	} else {
+		s.Changed = later(s.Changed, round.newestEntry())
 	}
 	return decided
 }
 
-// undecided returns the gap from the last decided time to the last known change, or nil if there is no such change.
+// undecided returns the gap from the last decided time to the last known change, or nil if a restore may lose that.
 func (s *State) undecided() *span {
-	if s.Decided.IsZero() || !s.Changed.After(s.Decided) {
+	if s.Decided.IsZero() || !s.Changed.After(s.Decided.Add(MaxLoss)) {
 		return nil
 	}
 	return new(s.gap(s.Decided, s.Changed, "the archiver has not read the changes of all partitions"))
