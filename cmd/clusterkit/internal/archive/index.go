@@ -386,6 +386,15 @@ func (x *Index) End() (time.Time, error) {
 	return last.To, nil
 }
 
+// isJustAfterEnd reports whether the archive's end may stand for a later time, such as the present while the archiver
+// runs. That is not so after a gap has begun, because the moment before a gap may already lack MaxLoss of the writes.
+func (t *Timeline) isJustAfterEnd(at time.Time) bool {
+	if t.latest == nil || !latestSpan(t.spans).To.Equal(t.latest.To) {
+		return false
+	}
+	return at.After(t.latest.To) && at.Sub(t.latest.To) <= MaxLoss
+}
+
 // find returns the span with a moment. The error names the nearest moments that have one.
 func (t *Timeline) find(at time.Time) (placedSpan, error) {
 	if latest, err := t.Latest(); err != nil {

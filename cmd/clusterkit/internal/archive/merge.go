@@ -66,17 +66,16 @@ func (p *mergedPartition) clockAt(moment time.Time) time.Duration {
 }
 
 // Moment reads the changes that lead to a time, for the selected tables or else for all. The time may be up to MaxLoss
-// after the end of the archive. For any other that has no period, the error names the nearest ones that do. The caller
-// must call Close after success.
+// after the end of the archive, unless that ends in a gap. For any other that has no period, the error names the
+// nearest ones that do. The caller must call Close after success.
 func (x *Index) Moment(ctx context.Context, at time.Time, selected []string) (_ *Moment, err error) {
 	timeline := x.Timeline()
 	m := &Moment{Time: at, selected: selected, machineVersions: make(map[string]int)}
 	if m.span, err = timeline.find(at); err != nil {
-		latest := timeline.latest
-		if latest == nil || !at.After(latest.To) || at.Sub(latest.To) > MaxLoss {
+		if !timeline.isJustAfterEnd(at) {
 			return nil, err
 		}
-		m.Time, m.span = latest.To, *latest
+		m.Time, m.span = timeline.latest.To, *timeline.latest
 	}
 	m.ClusterID, m.FullBackup = m.span.file.ClusterID, m.span.Sources[0]
 	if m.changes, err = openScratch(); err != nil {

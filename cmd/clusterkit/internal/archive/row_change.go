@@ -71,7 +71,7 @@ func (t *Timeline) gapsIn(period Period) (gaps []Gap) {
 		rest = without(rest, p)
 	}
 	for _, p := range rest {
-		if isTail := p.From.After(t.latest.To) && p.To.Sub(t.latest.To) <= MaxLoss; !isTail {
+		if !t.isJustAfterEnd(p.From) || !t.isJustAfterEnd(p.To) {
 			cause, _ := t.explain(p)
 			gaps = append(gaps, Gap{Period: p, Cause: cause})
 		}

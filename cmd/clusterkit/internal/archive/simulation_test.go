@@ -321,6 +321,20 @@ func (m *model) checkLatest(index *Index) {
 	}
 }
 
+// checkEnd checks that "latest" is either refused or restored as it is, whatever the last round was.
+func (m *model) checkEnd(index *Index) {
+	end, err := index.End()
+	must(m.t, err)
+	moment, err := index.Moment(context.Background(), end, nil)
+	if err != nil {
+		return
+	}
+	defer moment.Close()
+	if !moment.Time.Equal(end) {
+		m.t.Fatalf("the archive ends at %s, and restores %s instead", FormatTime(end), FormatTime(moment.Time))
+	}
+}
+
 // checkListing lists the changes of a period in which the archive has no gap. It must have each write once, with its
 // old value. Only those of the last MaxLoss may seem to follow the period.
 func (m *model) checkListing(index *Index, period Period) {
@@ -401,6 +415,7 @@ func TestArchive_KeepsItsPromiseInRandomHistories(t *testing.T) {
 		m.followFor(3)
 		actions := m.actions()
 		t.Repeat(actions)
+		m.checkEnd(m.index())
 		actions["recover"](t)
 		m.pageEntries = 1000
 		m.followFor(7)
@@ -551,6 +566,51 @@ func TestArchive_EndsInAGapIfItHasWritesAfterItsLastMoment(t *testing.T) {
 		if (err != nil) != hasLaterWrites || (len(index.Timeline().Gaps) > 0) != hasLaterWrites {
 			t.Errorf("without the partitions %v, got the gaps %v and the error %v", down, index.Timeline().Gaps, err)
 		}
+	}
+}
+
+// The archiver may die after any round. "latest" must then be refused if it would lack more than MaxLoss of the writes
+// that the archive has.
+func TestArchive_RefusesAnEndThatLacksItsOwnWrites(t *testing.T) {
+	t.Parallel()
+	for name, lastRound := range map[string]func(m *model){
+		"a request that arrives late": func(m *model) {
+			start := m.wallTime()
+			m.pass(3 * time.Second)
+			m.write(0)
+			round := m.nextRound(0)
+			round.Start = start
+			_, err := m.writer.Append(round)
+			must(m.t, err)
+		},
+		"a short gap after an outage": func(m *model) {
+			m.write(0)
+			m.partitions[0].isDown = true
+			m.pass(3500 * time.Millisecond)
+			m.promote(0)
+			m.write(0)
+			m.runRound(0)
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			m := newModel(t, t.TempDir())
+			m.followFor(5)
+			lastRound(m)
+			index := m.index()
+			end, err := index.End()
+			must(t, err)
+			if writes, err := m.restore(index, end); err == nil {
+				t.Errorf("got the writes %v, but partition 0 has %d", writes, len(m.partitions[0].writeTimes))
+			}
+			latest, err := index.Timeline().Latest()
+			must(t, err)
+			m.checkPromise(index, latest)
+
+			m.followFor(2)
+			must(t, m.writer.Close())
+			m.checkLatest(m.index())
+		})
 	}
 }
 

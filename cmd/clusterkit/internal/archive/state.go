@@ -45,7 +45,7 @@ type State struct {
 	Complete time.Time `json:"complete"`
 	// Decided is where the next span begins. It is the Start of the last round that was complete or had a ClockStep.
 	Decided time.Time `json:"decided"`
-	// Changed is the time of the newest entry since the last complete round, or zero.
+	// Changed is the time of the newest entry that was more than MaxLoss after Decided. A ClockStep sets it to zero.
 	Changed time.Time `json:"changed"`
 	// Restorable is the newest moment that a restore can reach, or zero.
 	Restorable time.Time `json:"restorable"`
@@ -311,10 +311,12 @@ func (s *State) apply(round *Round) (decided []span) {
 	}
 	s.Time = round.End
 	if round.IsComplete {
-		s.Changed = time.Time{}
 		decided = append(decided, s.complete(round)...)
-	} else {
-		s.Changed = later(s.Changed, round.newestEntry())
+	}
+	if limit := s.Decided.Add(MaxLoss); round.End.After(limit) { // A complete round can be that slow too.
+		if newest := round.newestEntry(); newest.After(limit) {
+			s.Changed = later(s.Changed, newest)
+		}
 	}
 	return decided
 }
@@ -362,7 +364,8 @@ func (s *State) stepClock(round *Round) (decided []span) {
 		decided = append(decided, s.gap(from, oldEnd, cause), s.gap(newStart, round.Start, cause))
 		decided[len(decided)-1].Stepped = s.Rounds
 	}
-	s.Stepped, s.Decided, s.Complete, s.Uncertain = s.Rounds, round.Start, time.Time{}, nil
+	s.Stepped, s.Decided = s.Rounds, round.Start
+	s.Complete, s.Changed, s.Uncertain = time.Time{}, time.Time{}, nil
 	return decided
 }
 
