@@ -45,7 +45,7 @@ type State struct {
 	Complete time.Time `json:"complete"`
 	// Decided is where the next span begins. It is the Start of the last round that was complete or had a ClockStep.
 	Decided time.Time `json:"decided"`
-	// Changed is the time of the newest entry that was more than MaxLoss after Decided. A ClockStep sets it to zero.
+	// Changed is the time of the newest entry, if that is more than MaxLoss after Decided. Otherwise it may be older.
 	Changed time.Time `json:"changed"`
 	// Restorable is the newest moment that a restore can reach, or zero.
 	Restorable time.Time `json:"restorable"`
@@ -313,10 +313,8 @@ func (s *State) apply(round *Round) (decided []span) {
 	if round.IsComplete {
 		decided = append(decided, s.complete(round)...)
 	}
-	if limit := s.Decided.Add(MaxLoss); round.End.After(limit) { // A complete round can be that slow too.
-		if newest := round.newestEntry(); newest.After(limit) {
-			s.Changed = later(s.Changed, newest)
-		}
+	if round.End.After(s.Decided.Add(MaxLoss)) { // A complete round can end that late too.
+		s.Changed = later(s.Changed, round.newestEntry())
 	}
 	return decided
 }
