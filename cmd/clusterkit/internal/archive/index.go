@@ -410,8 +410,10 @@ func (t *Timeline) find(at time.Time) (placedSpan, error) {
 	cause, _ := t.explain(Period{From: at.Add(-1), To: at.Add(1)})
 	err := fmt.Errorf("%s cannot be restored (%s)", FormatTime(at), cause)
 	switch {
-	case len(t.Periods) == 0:
-		return placedSpan{}, fmt.Errorf(`%w: only "latest" works`, err)
+	case len(t.Periods) == 0 || at.Equal(latestSpan(t.spans).To):
+		// The time is not rounded, because no period has it if the archiver's clock was set back.
+		newest := t.latest.To.UTC().Format(time.RFC3339Nano)
+		return placedSpan{}, fmt.Errorf("%w: the nearest time that works is %s", err, newest)
 	case next == -1:
 		last := t.Periods[len(t.Periods)-1].Rounded()
 		return placedSpan{}, fmt.Errorf("%w: the nearest time that works is %s", err, FormatTime(last.To))

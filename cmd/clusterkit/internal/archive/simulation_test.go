@@ -11,6 +11,7 @@ import (
 	"os"
 	"slices"
 	"strconv"
+	"strings"
 	"testing"
 	"time"
 
@@ -321,13 +322,21 @@ func (m *model) checkLatest(index *Index) {
 	}
 }
 
-// checkEnd checks that "latest" is either refused or restored as it is, whatever the last round was.
+// checkEnd checks that "latest" is restored as it is, whatever the last round was, or else that the error ends with the
+// newest time that works.
 func (m *model) checkEnd(index *Index) {
 	end, err := index.End()
 	must(m.t, err)
 	moment, err := index.Moment(context.Background(), end, nil)
 	if err != nil {
-		return
+		words := strings.Fields(err.Error())
+		named, _ := time.Parse(time.RFC3339, words[len(words)-1])
+		if latest, _ := index.Timeline().Latest(); !latest.Equal(named) {
+			m.t.Fatalf("got the error %q, but the newest time that works is %s", err, FormatTime(latest))
+		}
+		end = named
+		moment, err = index.Moment(context.Background(), end, nil)
+		must(m.t, err)
 	}
 	defer moment.Close()
 	if !moment.Time.Equal(end) {
@@ -603,6 +612,11 @@ func TestArchive_RefusesAnEndThatLacksItsOwnWrites(t *testing.T) {
 			if writes, err := m.restore(index, end); err == nil {
 				t.Errorf("got the writes %v, but partition 0 has %d", writes, len(m.partitions[0].writeTimes))
 			}
+			m.checkEnd(index)
+			lastMinute := Period{From: end.Add(-time.Minute), To: end}
+			if gaps := index.Timeline().gapsIn(lastMinute); !gaps[len(gaps)-1].To.Equal(end) {
+				t.Errorf("a list of changes up to %v would report the gaps %v", end, gaps)
+			}
 			latest, err := index.Timeline().Latest()
 			must(t, err)
 			m.checkPromise(index, latest)
@@ -612,6 +626,25 @@ func TestArchive_RefusesAnEndThatLacksItsOwnWrites(t *testing.T) {
 			m.checkLatest(m.index())
 		})
 	}
+}
+
+// No period has the newest moment, because the clock has shown its time twice.
+func TestArchive_NamesItsNewestMomentAfterItsClockWasSetBack(t *testing.T) {
+	t.Parallel()
+	m := newModel(t, t.TempDir())
+	m.followFor(20)
+	m.partitions[0].isDown = true
+	m.followFor(5)
+	m.promote(0)
+	m.setClock(-20 * time.Second)
+	m.followFor(5)
+	if gap := m.writer.State().undecided(); gap != nil {
+		t.Errorf("the archive ends in the gap %v of the old clock", gap.Gap)
+	}
+	m.partitions[0].isDown = true
+	m.followFor(5)
+	must(t, m.writer.Close())
+	m.checkEnd(m.index())
 }
 
 // A full disk fails a write, of which some bytes may remain.
