@@ -335,7 +335,7 @@ func repeatedTimes(spans []placedSpan) (repeated []Period) {
 func (t *Timeline) explain(p Period) (cause string, lacksFile bool) {
 	if slices.ContainsFunc(t.repeated, p.overlaps) {
 		return "the archive has these times twice, because the archiver's clock was set back, " +
-			`or because the directory has the files of two clusters; try "latest", and start a new directory`, false
+			"or the directory has two clusters; only the newest moment works, so start a new directory", false
 	}
 	for _, s := range t.spans {
 		if s.Cause != "" && s.overlaps(p) && (cause == "" || (s.lacksFile && !lacksFile)) {

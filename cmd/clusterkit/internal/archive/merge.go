@@ -70,6 +70,11 @@ func (p *mergedPartition) clockAt(moment time.Time) time.Duration {
 // nearest ones that do. The caller must call Close after success.
 func (x *Index) Moment(ctx context.Context, at time.Time, selected []string) (_ *Moment, err error) {
 	timeline := x.Timeline()
+	for _, p := range timeline.Periods {
+		if at.Equal(p.Rounded().To) { // Messages round a period of one instant up, beyond its end.
+			at = earlier(at, p.To)
+		}
+	}
 	m := &Moment{Time: at, selected: selected, machineVersions: make(map[string]int)}
 	if m.span, err = timeline.find(at); err != nil {
 		if !timeline.isJustAfterEnd(at) {

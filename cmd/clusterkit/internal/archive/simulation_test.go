@@ -647,6 +647,23 @@ func TestArchive_NamesItsNewestMomentAfterItsClockWasSetBack(t *testing.T) {
 	m.checkEnd(m.index())
 }
 
+// A gap right after a full backup leaves a period of one instant, which messages round up to a millisecond.
+func TestArchive_AcceptsThePrintedTimeOfAnInstant(t *testing.T) {
+	t.Parallel()
+	m := newModel(t, t.TempDir())
+	m.pass(300 * time.Microsecond)
+	m.followFor(2)
+	m.partitions[0].isDown = true
+	m.followFor(5)
+	must(t, m.writer.Close())
+	index := m.index()
+	periods := index.Timeline().Periods
+	if len(periods) != 1 || !periods[0].From.Equal(periods[0].To) {
+		t.Fatalf("got the periods %v, want one instant", periods)
+	}
+	m.checkPromise(index, periods[0].Rounded().To)
+}
+
 // A full disk fails a write, of which some bytes may remain.
 func TestWriter_ContinuesAfterAFailedWrite(t *testing.T) {
 	t.Parallel()

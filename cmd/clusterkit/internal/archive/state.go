@@ -320,6 +320,9 @@ func (s *State) apply(round *Round) (decided []span) {
 }
 
 // undecided returns the gap from the last decided time to the last known change, or nil if a restore may lose that.
+//
+// The promise is about the restored moment, which may itself lack MaxLoss of the writes after an outage. If the archive
+// then ends with a slow round, "latest" can thus lack up to twice that, counted from the last change.
 func (s *State) undecided() *span {
 	if s.Decided.IsZero() || !s.Changed.After(s.Decided.Add(MaxLoss)) {
 		return nil
