@@ -106,6 +106,12 @@ func (t *Timeline) runsIn(period Period) (runs []run) {
 		}
 	}
 	runs = slices.DeleteFunc(runs, func(r run) bool { return r.To.Before(period.From) || r.From.After(period.To) })
+	// The runs of one archive keep the order of their rounds, even if its clock was set back.
+	starts := make(map[string]time.Time)
+	for i, r := range runs {
+		runs[i].From = later(r.From, starts[r.first.file.Archive])
+		starts[r.first.file.Archive] = runs[i].From
+	}
 	slices.SortStableFunc(runs, func(a, b run) int { return a.From.Compare(b.From) })
 	return runs
 }

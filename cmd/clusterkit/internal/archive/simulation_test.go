@@ -647,6 +647,24 @@ func TestArchive_NamesItsNewestMomentAfterItsClockWasSetBack(t *testing.T) {
 	m.checkEnd(m.index())
 }
 
+// The second run has earlier times than the first, and replays its rounds, because it shares its full backup.
+func TestArchive_ListsEachChangeOnceAfterItsClockWentBackAndForth(t *testing.T) {
+	t.Parallel()
+	m := newModel(t, t.TempDir())
+	m.followFor(3)
+	m.write(0)
+	m.partitions[0].trimmed = len(m.partitions[0].log)
+	for _, step := range []time.Duration{-time.Minute, time.Hour} {
+		m.setClock(step)
+		m.followFor(5)
+	}
+	must(t, m.writer.Close())
+	index := m.index()
+	for _, period := range index.Timeline().Periods {
+		m.checkListing(index, period)
+	}
+}
+
 // A gap right after a full backup leaves a period of one instant, which messages round up to a millisecond.
 func TestArchive_AcceptsThePrintedTimeOfAnInstant(t *testing.T) {
 	t.Parallel()
