@@ -395,6 +395,19 @@ func (t *Timeline) isJustAfterEnd(at time.Time) bool {
 	return at.After(t.latest.To) && at.Sub(t.latest.To) <= MaxLoss
 }
 
+// endMeantBy returns the end of a period that a time just after it stands for, or else that time.
+func (t *Timeline) endMeantBy(at time.Time) time.Time {
+	if t.isJustAfterEnd(at) {
+		return t.latest.To
+	}
+	for _, p := range t.Periods {
+		if at.Equal(p.Rounded().To) { // Messages round a period of one instant up, beyond its end.
+			return p.To
+		}
+	}
+	return at
+}
+
 // find returns the span with a moment. The error names the nearest moments that have one.
 func (t *Timeline) find(at time.Time) (placedSpan, error) {
 	if latest, err := t.Latest(); err != nil {

@@ -70,17 +70,12 @@ func (p *mergedPartition) clockAt(moment time.Time) time.Duration {
 // nearest ones that do. The caller must call Close after success.
 func (x *Index) Moment(ctx context.Context, at time.Time, selected []string) (_ *Moment, err error) {
 	timeline := x.Timeline()
-	for _, p := range timeline.Periods {
-		if at.Equal(p.Rounded().To) { // Messages round a period of one instant up, beyond its end.
-			at = earlier(at, p.To)
-		}
-	}
 	m := &Moment{Time: at, selected: selected, machineVersions: make(map[string]int)}
 	if m.span, err = timeline.find(at); err != nil {
-		if !timeline.isJustAfterEnd(at) {
+		m.Time = timeline.endMeantBy(at)
+		if m.span, err = timeline.find(m.Time); err != nil {
 			return nil, err
 		}
-		m.Time, m.span = timeline.latest.To, *timeline.latest
 	}
 	m.ClusterID, m.FullBackup = m.span.file.ClusterID, m.span.Sources[0]
 	if m.changes, err = openScratch(); err != nil {
