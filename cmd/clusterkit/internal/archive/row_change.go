@@ -99,7 +99,7 @@ func (t *Timeline) runsIn(period Period) (runs []run) {
 		switch {
 		case i < 0:
 			runs = append(runs, run{Period: s.Period, first: s, last: s})
-		case !runs[i].To.After(period.From) && !s.From.After(period.From): // A later full backup saves work.
+		case !runs[i].To.After(s.From) && !s.From.After(period.From): // A later full backup saves work.
 			runs[i] = run{Period: s.Period, first: s, last: s}
 		case runs[i].To.Before(period.To) || s.overlaps(period):
 			runs[i].last, runs[i].From, runs[i].To = s, earlier(runs[i].From, s.From), later(runs[i].To, s.To)

@@ -665,6 +665,44 @@ func TestArchive_ListsEachChangeOnceAfterItsClockWentBackAndForth(t *testing.T) 
 	}
 }
 
+// A write from before an outage seems to be as late as the round that brings it, and no earlier time bounds it.
+func TestArchive_KeepsItsPromiseIfItsClockIsSetInAnOutage(t *testing.T) {
+	t.Parallel()
+	for _, roundsInOutage := range []int{0, 2} {
+		m := newModel(t, t.TempDir())
+		m.followFor(3)
+		m.write(0)
+		m.partitions[0].isDown = true
+		m.followFor(5)
+		m.setClock(-time.Minute)
+		m.followFor(roundsInOutage)
+		m.promote(0)
+		m.runRound(100 * time.Millisecond)
+		m.followFor(3)
+		must(t, m.writer.Close())
+		index := m.index()
+		for _, period := range index.Timeline().Periods {
+			m.checkPromise(index, period.From)
+		}
+	}
+}
+
+func TestArchive_ListsTheLastInstantBeforeItsClockWasSetBack(t *testing.T) {
+	t.Parallel()
+	m := newModel(t, t.TempDir())
+	m.followFor(2)
+	m.setClock(-time.Minute)
+	m.followFor(3)
+	m.interruption = "a table was dropped"
+	m.setClock(time.Hour)
+	m.followFor(5)
+	must(t, m.writer.Close())
+	index := m.index()
+	for _, period := range index.Timeline().Periods {
+		m.checkListing(index, period)
+	}
+}
+
 // A gap right after a full backup leaves a period of one instant, which messages round up to a millisecond.
 func TestArchive_AcceptsThePrintedTimeOfAnInstant(t *testing.T) {
 	t.Parallel()

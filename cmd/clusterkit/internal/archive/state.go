@@ -309,6 +309,12 @@ func (s *State) apply(round *Round) (decided []span) {
 	if round.ClockStep != 0 {
 		decided = s.stepClock(round)
 	}
+	if s.Complete.IsZero() { // No time of the new clock says how early the round's entries can be.
+		if newest := round.newestEntry(); newest.After(round.Start) {
+			period := Period{From: round.Start, To: newest}
+			s.Uncertain = s.Uncertain.including(Gap{Period: period, Cause: "the archiver's clock was set"})
+		}
+	}
 	s.Time = round.End
 	if round.IsComplete {
 		decided = append(decided, s.complete(round)...)
