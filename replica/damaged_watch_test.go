@@ -3,6 +3,7 @@ package replica
 import (
 	"context"
 	"fmt"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"testing"
@@ -10,6 +11,7 @@ import (
 	"time"
 
 	"github.com/skshohagmiah/clusterkit/internal/util/wakeup"
+	"github.com/skshohagmiah/clusterkit/replica/internal/reconcile"
 )
 
 func TestLostKey_EndsWatchesAndDoesNotStopReconcile(t *testing.T) {
@@ -56,10 +58,20 @@ func TestLostKey_EndsWatchesAndDoesNotStopReconcile(t *testing.T) {
 // fillReconcileQueue makes a reconciler with a blocked function stop reading the log.
 func (l rotLab) fillReconcileQueue(node int) {
 	blobs := l.on(node).blobs
-	for batch := 0; blobs.service.Backlogs()["blobs"].Queued < reconcileQueueLimit; batch++ {
+	// The keys have no hash tag, because no tag may fill the queue. The primary of "{rot}" gets them all.
+	var keys []string
+	for i, rotten := 0, l.partition().Index; len(keys) < reconcileQueueLimit+reconcile.MaxCalls; i++ {
+		key := fmt.Sprint("queued", i)
+		partition, err := blobs.Partition(key)
+		must(l.T, err)
+		if partition == rotten {
+			keys = append(keys, key)
+		}
+	}
+	for batch := range slices.Chunk(keys, 1000) {
 		values := make(map[string][]byte)
-		for i := range 1000 {
-			values[fmt.Sprint("{rot}queued", batch, "-", i)] = nil
+		for _, key := range batch {
+			values[key] = nil
 		}
 		must(l.T, blobs.SetMany(l.ctx, values))
 		synctest.Wait()

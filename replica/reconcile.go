@@ -31,9 +31,14 @@ import (
 // A node makes one call at a time per key, and up to 64 per table. Blocked calls delay nothing but the other
 // keys of the table, and those only at that limit. Stop waits up to 5 s for the running calls.
 //
-// At the limit, changed keys get at least three of four calls, so they do not wait for the old keys after a
-// failover. The old keys, and the retries and repetitions, each get at least one of eight. The gauge
-// clusterkit_replica_reconcile_pool_full shows that keys wait, and the node logs a warning at most once a minute.
+// At the limit, hash tags take turns: the next call goes to the tag with the fewest running calls. Suppose that
+// "{acme}" has 100,000 due keys, whose calls wait 10 s for a dead server. A new key of "{globex}" then gets the
+// next free worker, within 10 s. A tag that is alone gets all 64, and the keys without a tag count as one tag.
+//
+// Changed keys get three quarters of the workers, so they do not wait for the old keys after a failover. The old keys,
+// and the retries and repetitions, each get an eighth. The gauge clusterkit_replica_reconcile_pool_full shows that keys
+// wait, and the node logs a warning at most once a minute. A node notices no further changes while its queue is
+// full. That takes about 65,000 keys without a tag, 30,000 tags, or a hundred tags with hundreds of keys each.
 //
 // # Fencing
 //

@@ -17,8 +17,11 @@ const (
 
 // Backlog counts the keys of one table on one node.
 type Backlog struct {
-	// Keys are queued, running, waiting for a timer, or parked. The other counts are parts of them.
+	// Keys are queued, running, waiting for a timer, or parked. The other counts are parts of them. Above half of
+	// MaxQueuedKeys, Keys and Queued are estimates.
 	Keys, Queued, Running, Parked int
+	// OldestWait is how long the oldest queued key has waited for its call. It is 0 if no key is queued.
+	OldestWait time.Duration
 }
 
 // PoolFull reports whether keys wait because of MaxCalls.
@@ -36,7 +39,24 @@ func (runner *Runner) Backlogs() map[string]Backlog {
 func (r *reconciler) backlog() Backlog {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	return Backlog{Keys: len(r.tasks), Queued: r.queue.len(), Running: r.running, Parked: r.parked}
+	now := r.now()
+	b := Backlog{Keys: len(r.tasks), Parked: r.parked}
+	for reason := range reasonCount {
+		queue := &r.queue.byReason[reason]
+		b.Queued += queue.queued
+		b.Running += queue.running
+		b.OldestWait = max(b.OldestWait, now-queue.oldest(now))
+	}
+	for _, o := range r.overflows {
+		for _, keys := range []keyRange{o.current, o.next} {
+			if !keys.isEmpty() {
+				b.Keys += max(keys.count, 1) // A range that is still scanned may have more keys than its estimate.
+				b.Queued += max(keys.count, 1)
+				b.OldestWait = max(b.OldestWait, now-keys.queuedAt)
+			}
+		}
+	}
+	return b
 }
 
 // monitorPool warns of a full pool until ctx is done.

@@ -1,6 +1,6 @@
 package reconcile
 
-import "container/list"
+import "time"
 
 // callReason says why a key needs a call.
 type callReason uint8
@@ -14,47 +14,48 @@ const (
 	reasonCount
 )
 
-// schedule is the order in which a fairQueue serves the reasons. Changes get three quarters of the calls, because
+// shares divides the workers between the reasons while all have queued keys. Changes get three quarters, because
 // callers wait for them. The other reasons keep a share, so that changes cannot starve them.
-var schedule = [...]callReason{
-	reasonChanged, reasonChanged, reasonChanged, reasonDue,
-	reasonChanged, reasonChanged, reasonChanged, reasonListed,
-}
+var shares = [reasonCount]int{reasonChanged: 6, reasonDue: 1, reasonListed: 1}
 
-// fairQueue serves one FIFO queue per callReason by weighted round-robin. The zero value is empty.
+// fairQueue decides which key gets the next free worker: first the reason that is furthest below its share of the
+// running calls, and then, in that reason's tagQueue, the hash tag with the fewest.
+//
+// It counts running calls, and not started ones, because calls differ in length. Suppose that each call of one tenant
+// takes 10 s, and each of another 1 ms. If they simply alternated, every second free worker would be gone for 10 s,
+// and the fast tenant would soon run at the speed of the slow one.
+//
+// The zero value is empty.
 type fairQueue struct {
-	byReason [reasonCount]list.List
-	// next is an index of schedule.
-	next int
+	byReason [reasonCount]tagQueue
 }
 
-func (q *fairQueue) len() (n int) {
-	for reason := range reasonCount {
-		n += q.lenOf(reason)
-	}
-	return n
+// push queues a task that has waited since the given time.
+func (q *fairQueue) push(task *keyTask, reason callReason, since time.Duration) {
+	task.reason, task.queuedAt = reason, since
+	q.byReason[reason].push(task)
 }
 
-func (q *fairQueue) lenOf(reason callReason) int { return q.byReason[reason].Len() }
+// remove takes a queued task out of the queue.
+func (q *fairQueue) remove(task *keyTask) { q.byReason[task.reason].remove(task) }
 
-func (q *fairQueue) push(task *keyTask, reason callReason) {
-	task.reason = reason
-	task.element = q.byReason[reason].PushBack(task)
-}
-
-func (q *fairQueue) remove(task *keyTask) {
-	q.byReason[task.reason].Remove(task.element)
-	task.element = nil
-}
-
-// choose returns the task to run next, which the caller must remove. It returns nil if the queue is empty.
+// choose returns the task to run next, and leaves it in the queue. It returns nil if the queue is empty.
 func (q *fairQueue) choose() *keyTask {
-	for range schedule {
-		first := q.byReason[schedule[q.next]].Front()
-		q.next = (q.next + 1) % len(schedule)
-		if first != nil {
-			return first.Value.(*keyTask)
+	var best *keyTask
+	for reason := range reasonCount {
+		task := q.byReason[reason].choose()
+		if task != nil && (best == nil || q.isFurtherBelowShare(reason, best.reason)) {
+			best = task
 		}
 	}
-	return nil
+	return best
 }
+
+func (q *fairQueue) isFurtherBelowShare(a, b callReason) bool {
+	return q.byReason[a].running*shares[b] < q.byReason[b].running*shares[a]
+}
+
+// beginCall counts a call for the task that choose has returned, until endCall. The caller then removes the task.
+func (q *fairQueue) beginCall(task *keyTask) { q.byReason[task.reason].countCalls(task, +1) }
+
+func (q *fairQueue) endCall(task *keyTask) { q.byReason[task.reason].countCalls(task, -1) }

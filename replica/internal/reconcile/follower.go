@@ -30,10 +30,17 @@ type follower struct {
 	restoredAt uint64
 	// skipped has the revisions that wait for a rescan. Its capacity is 1, and only requestRescan sends to it.
 	skipped chan revisionRange
+	// scans are the listing, the rescans and the refills. They end with the term.
+	scans sync.WaitGroup
 }
 
 // revisionRange is the interval (after, through].
 type revisionRange struct{ after, through uint64 }
+
+// union returns the least interval that covers both.
+func (r revisionRange) union(other revisionRange) revisionRange {
+	return revisionRange{after: min(r.after, other.after), through: max(r.through, other.through)}
+}
 
 func (r revisionRange) excludes(record protocol.Record) bool {
 	return record.Revision <= r.after || record.Revision > r.through
@@ -45,14 +52,13 @@ func (r *reconciler) follow(term *primaryTerm, table string) {
 		reconciler: r, term: term, keys: protocol.Range{Table: table, KeysOnly: true},
 		skipped: make(chan revisionRange, 1), restoredAt: r.restoredAt(),
 	}
+	defer f.scans.Wait()
 	lastOldRevision, err := f.start()
 	if err != nil {
 		return
 	}
-	var scans sync.WaitGroup
-	defer scans.Wait()
-	scans.Go(func() { f.scan(reasonListed, revisionRange{through: lastOldRevision}) })
-	scans.Go(f.runRescans)
+	f.scans.Go(func() { f.scan(reasonListed, revisionRange{through: lastOldRevision}) })
+	f.scans.Go(f.runRescans)
 
 	for r.waitForRoom(term.ctx, reasonChanged) {
 		response, err := f.read(protocol.Request{Op: protocol.OpChanges, Range: f.keys, After: f.position})
@@ -94,8 +100,7 @@ func (r *reconciler) restoredAt() uint64 {
 func (f *follower) requestRescan(revisions revisionRange) {
 	select {
 	case waiting := <-f.skipped:
-		revisions.after = min(revisions.after, waiting.after)
-		revisions.through = max(revisions.through, waiting.through)
+		revisions = revisions.union(waiting)
 	default:
 	}
 	f.skipped <- revisions
@@ -140,7 +145,7 @@ func (f *follower) start() (lastOldRevision uint64, _ error) {
 }
 
 func (f *follower) queueChanges(response *protocol.Response) {
-	f.reconciler.enqueue(f.term, reasonChanged, response.Records)
+	f.queue(reasonChanged, response.Records)
 	f.position = response.Position
 	if !response.More {
 		f.revision = response.Revision
@@ -161,7 +166,7 @@ func (f *follower) scan(reason callReason, revisions revisionRange) {
 		if more {
 			request.Range.Start = page.NextStart()
 		}
-		f.reconciler.enqueue(f.term, reason, slices.DeleteFunc(page.Records, revisions.excludes))
+		f.queue(reason, slices.DeleteFunc(page.Records, revisions.excludes))
 	}
 }
 

@@ -1,12 +1,11 @@
 package reconcile
 
 import (
-	"container/list"
 	"context"
+	"math"
 	"time"
 
 	"github.com/skshohagmiah/clusterkit/internal/util/wakeup"
-	"github.com/skshohagmiah/clusterkit/replica/internal/protocol"
 )
 
 type taskState uint8
@@ -21,26 +20,45 @@ const (
 )
 
 // keyTask is the state of one key. It outlives its term while it runs, so calls never overlap.
+// A node may have millions, so the fields fill 64 bytes.
 type keyTask struct {
 	key      string
 	term     *primaryTerm
 	timer    *time.Timer
-	failures int
+	failures int32
 	state    taskState
-	// reason and element are the place of a queued task in the fairQueue.
-	reason  callReason
-	element *list.Element
+
+	// The other fields belong to the fairQueue. reason stays valid while the task runs.
+	reason   callReason
+	isInLane bool
+	// queuedAt is the reconciler.now since which a queued task needs its call.
+	queuedAt       time.Duration
+	previous, next *keyTask
 }
+
+// now returns the time since the reconciler was created. It takes a third of the memory of a time.Time.
+func (r *reconciler) now() time.Duration { return time.Since(r.createdAt) }
 
 // waitForRoom blocks while the queue for a reason is full. It reports false if ctx is done.
 func (r *reconciler) waitForRoom(ctx context.Context, reason callReason) bool {
+	return r.waitUntil(ctx, func() bool { return r.hasRoom(reason) })
+}
+
+// hasRoom reports whether the followers may read more keys for a reason. The caller holds r.mu.
+func (r *reconciler) hasRoom(reason callReason) bool {
+	return r.queue.byReason[reason].size() < r.queueLimit
+}
+
+// waitUntil blocks until a condition holds that r.drained signals, and evaluates it with r.mu held.
+// It reports false if ctx is done.
+func (r *reconciler) waitUntil(ctx context.Context, condition func() bool) bool {
 	drained, unsubscribe := r.drained.Subscribe()
 	defer unsubscribe()
 	for ctx.Err() == nil {
 		r.mu.Lock()
-		hasRoom := r.queue.lenOf(reason) < r.queueLimit
+		holds := condition()
 		r.mu.Unlock()
-		if hasRoom {
+		if holds {
 			return true
 		}
 		wakeup.Wait(ctx, drained)
@@ -48,35 +66,30 @@ func (r *reconciler) waitForRoom(ctx context.Context, reason callReason) bool {
 	return false
 }
 
-// enqueue requests a call for the key of each record.
-func (r *reconciler) enqueue(term *primaryTerm, reason callReason, records []protocol.Record) {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	for i := range records {
-		key := records[i].Name
-		task := r.tasks[key]
-		switch {
-		case task == nil:
-			task = &keyTask{key: key}
-			r.tasks[key] = task
-		case task.term.ctx.Err() == nil && task.term.epoch > term.epoch:
-			continue // The records are from a term that is about to end.
-		case task.term == term && reason == reasonListed:
-			continue // The term already handles the key.
-		default:
-			delete(task.term.tasks, task)
-		}
-		task.term = term
-		term.tasks[task] = struct{}{}
-		switch task.state {
-		case taskRunning:
-			task.state = taskOutdated
-		case taskWaiting, taskParked:
-			r.queueTask(task, reason)
-		case taskQueued:
-			if reason == reasonChanged && task.reason != reasonChanged {
-				r.queueTask(task, reason)
-			}
+// enqueue requests a call for a key, which needs it since the given time. The caller holds r.mu.
+func (r *reconciler) enqueue(term *primaryTerm, key string, reason callReason, since time.Duration) {
+	task := r.tasks[key]
+	switch {
+	case task == nil:
+		task = &keyTask{key: key}
+		r.tasks[key] = task
+	case task.term.ctx.Err() == nil && task.term.epoch > term.epoch:
+		return // The key is from a term that is about to end.
+	case task.term == term && reason == reasonListed:
+		return // The term already handles the key.
+	default:
+		delete(task.term.tasks, task)
+	}
+	task.term = term
+	term.tasks[task] = struct{}{}
+	switch task.state {
+	case taskRunning:
+		task.state = taskOutdated
+	case taskWaiting, taskParked:
+		r.queueTask(task, reason, since)
+	case taskQueued:
+		if reason == reasonChanged && task.reason != reasonChanged {
+			r.queueTask(task, reason, since)
 		}
 	}
 }
@@ -87,15 +100,15 @@ func (r *reconciler) requeueParked(term *primaryTerm) {
 	defer r.mu.Unlock()
 	for task := range term.tasks {
 		if task.state == taskParked {
-			r.queueTask(task, reasonDue)
+			r.queueTask(task, reasonDue, r.now())
 		}
 	}
 }
 
 // queueTask moves a task to the end of the queue for a reason. The caller holds r.mu.
-func (r *reconciler) queueTask(task *keyTask, reason callReason) {
+func (r *reconciler) queueTask(task *keyTask, reason callReason, since time.Duration) {
 	r.setState(task, taskQueued)
-	r.queue.push(task, reason)
+	r.queue.push(task, reason, since)
 	wakeup.Signal(r.ready)
 }
 
@@ -109,8 +122,10 @@ func (r *reconciler) setState(task *keyTask, state taskState) {
 	case taskParked:
 		r.parked--
 	case taskQueued:
+		wasFull := !r.hasRoom(task.reason)
 		r.queue.remove(task)
-		if r.queue.lenOf(task.reason) == r.queueLimit-1 {
+		runsLow := r.queue.byReason[task.reason].queuedOf(tagOf(task.key)) == refillBelow-1
+		if runsLow || (wasFull && r.hasRoom(task.reason)) {
 			r.drained.Wake()
 		}
 	}
@@ -155,8 +170,8 @@ func (r *reconciler) dequeue() (*keyTask, *primaryTerm) {
 	defer r.mu.Unlock()
 	for task := r.queue.choose(); task != nil; task = r.queue.choose() {
 		if task.term.ctx.Err() == nil {
+			r.queue.beginCall(task)
 			r.setState(task, taskRunning)
-			r.running++
 			return task, task.term
 		}
 		r.remove(task)
@@ -177,19 +192,23 @@ func (r *reconciler) runTask(task *keyTask, term *primaryTerm) {
 func (r *reconciler) finish(task *keyTask, again time.Duration, err error) (failures int) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	r.running--
+	wasFull := !r.hasRoom(task.reason)
+	r.queue.endCall(task)
+	if wasFull && r.hasRoom(task.reason) {
+		r.drained.Wake()
+	}
 	if task.term.ctx.Err() != nil {
 		r.remove(task)
 		return 0
 	}
 	if err != nil && err != errParked {
-		failures = task.failures + 1
+		failures = int(task.failures) + 1
 		again = wakeup.Backoff(failures, minRetryDelay, maxRetryDelay)
 	}
-	task.failures = failures
+	task.failures = int32(min(failures, math.MaxInt32))
 	switch {
 	case task.state == taskOutdated:
-		r.queueTask(task, reasonChanged)
+		r.queueTask(task, reasonChanged, r.now())
 	case err == errParked:
 		r.setState(task, taskParked)
 	case again > 0:
@@ -208,7 +227,7 @@ func (r *reconciler) startTimer(task *keyTask, delay time.Duration) {
 		r.mu.Lock()
 		defer r.mu.Unlock()
 		if task.timer == timer {
-			r.queueTask(task, reasonDue)
+			r.queueTask(task, reasonDue, r.now())
 		}
 	})
 	task.timer = timer

@@ -21,6 +21,7 @@ const (
 	// MaxCalls limits the concurrent calls of one table's function on one node.
 	MaxCalls = 64
 	// MaxQueuedKeys is the number of queued changes, or of listed keys, at which a reconciler stops reading more.
+	// Each of their hash tags counts as another key.
 	MaxQueuedKeys = 64 << 10
 	// The pause after a failure grows from minRetryDelay to maxRetryDelay.
 	minRetryDelay = 100 * time.Millisecond
@@ -42,7 +43,8 @@ type reconciler struct {
 	journal         *callJournal
 	// queueLimit is MaxQueuedKeys, except in tests.
 	queueLimit int
-	// ready signals that queue has a task, and drained that it has room.
+	createdAt  time.Time
+	// ready signals that queue has a task, and drained that it has room or that a lane runs low.
 	ready   chan struct{}
 	drained wakeup.Set
 	// suspended is set while a crash of this node would lose data.
@@ -50,9 +52,10 @@ type reconciler struct {
 
 	mu sync.Mutex
 	// tasks has the keys that are queued, running, waiting for a timer, or parked.
-	tasks           map[string]*keyTask
-	queue           fairQueue
-	running, parked int
+	tasks     map[string]*keyTask
+	queue     fairQueue
+	overflows map[overflowID]*overflow
+	parked    int
 }
 
 // primaryTerm is an uninterrupted period in which this node is the primary of a partition and has its lease.

@@ -5,9 +5,12 @@
 // node-2 crashes. No node has stored which calls were due, so the new primary lists the partition, and calls the
 // function for all 1,001 keys. The function thus sees the latest value of each key at least once.
 //
-// In each term, a primary follows the log and lists the older keys concurrently. Changed keys get most of the calls
+// In each term, a primary follows the log and lists the older keys concurrently. Changed keys get most of the workers
 // while the listing lasts; see fairQueue. If the primary falls too far behind the log, it skips ahead and concurrently
 // scans for the skipped changes.
+//
+// A hash tag is often a tenant, so none may take what the others need. tagQueue shares the workers between the tags,
+// and overflow.go the memory of the queue.
 //
 // A key has at most one task on a node, so its calls there never overlap. A change during a call queues the key again.
 //
@@ -57,8 +60,8 @@ func NewRunner(
 	for table, call := range functions {
 		runner.reconcilers = append(runner.reconcilers, &reconciler{
 			runner: runner, table: table, suspects: protocol.SuspectTable(table), call: call,
-			logger: options.Logger.With("table", table), queueLimit: queueLimit,
-			tasks: make(map[string]*keyTask), ready: make(chan struct{}, 1),
+			logger: options.Logger.With("table", table), queueLimit: queueLimit, createdAt: time.Now(),
+			tasks: make(map[string]*keyTask), overflows: make(map[overflowID]*overflow), ready: make(chan struct{}, 1),
 		})
 	}
 	return runner
