@@ -2,7 +2,6 @@ package reconcile
 
 import (
 	"context"
-	"math"
 	"time"
 
 	"github.com/skshohagmiah/clusterkit/internal/util/wakeup"
@@ -189,11 +188,11 @@ func (r *reconciler) runTask(task *keyTask, term *primaryTerm) {
 }
 
 // finish schedules what follows a call. If the call has failed, it returns the number of failures in a row.
-func (r *reconciler) finish(task *keyTask, again time.Duration, err error) (failures int) {
+func (r *reconciler) finish(task *keyTask, again time.Duration, err error) (failures int32) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	wasFull := !r.hasRoom(task.reason)
-	r.queue.endCall(task)
+	r.queue.endCall(task) // This may free the task's lane.
 	if wasFull && r.hasRoom(task.reason) {
 		r.drained.Wake()
 	}
@@ -202,10 +201,10 @@ func (r *reconciler) finish(task *keyTask, again time.Duration, err error) (fail
 		return 0
 	}
 	if err != nil && err != errParked {
-		failures = int(task.failures) + 1
-		again = wakeup.Backoff(failures, minRetryDelay, maxRetryDelay)
+		failures = task.failures + 1
+		again = wakeup.Backoff(int(failures), minRetryDelay, maxRetryDelay)
 	}
-	task.failures = int32(min(failures, math.MaxInt32))
+	task.failures = failures
 	switch {
 	case task.state == taskOutdated:
 		r.queueTask(task, reasonChanged, r.now())

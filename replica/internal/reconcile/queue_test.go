@@ -5,10 +5,11 @@ import (
 	"runtime"
 	"slices"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"pgregory.net/rapid"
+
+	"github.com/skshohagmiah/clusterkit/internal/testutil/bubble"
 )
 
 // testQueue drives the queue of a reconciler that has one term, and no followers or workers.
@@ -96,7 +97,7 @@ func TestQueue_FastTagKeepsItsWorkerBesideASlowOne(t *testing.T) {
 }
 
 func TestQueue_ReportsTheOldestKeyOfAnyLane(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		q := newTestQueue(t)
 		q.add(reasonListed, "{old}/%d", 2)
 		time.Sleep(time.Minute)
@@ -117,7 +118,8 @@ func TestTagQueue_ChoosesTheOldestKeyOfATagWithTheFewestCalls(t *testing.T) {
 		var q fairQueue
 		var queued, running []*keyTask
 		ofTag := func(tasks []*keyTask, like *keyTask) []*keyTask {
-			return slices.DeleteFunc(slices.Clone(tasks), func(k *keyTask) bool { return tagOf(k.key) != tagOf(like.key) })
+			hasOtherTag := func(task *keyTask) bool { return tagOf(task.key) != tagOf(like.key) }
+			return slices.DeleteFunc(slices.Clone(tasks), hasOtherTag)
 		}
 		take := func(t *rapid.T, tasks *[]*keyTask) *keyTask {
 			if len(*tasks) == 0 {
