@@ -111,6 +111,50 @@ func TestDeploy_RefusesAnotherCodecBeforeItWrites(t *testing.T) {
 	})
 }
 
+// The versions of an account. The second would read every stored plan as empty, and the third has the fix.
+type (
+	account struct {
+		Email string `json:"email"`
+		Plan  string `json:"plan"`
+	}
+	retaggedAccount struct {
+		Email string `json:"email"`
+		Plan  string `json:"tier"`
+	}
+	pinnedAccount struct {
+		Email string `json:"email"`
+		Plan  string `json:"tier" cbor:"plan"`
+	}
+)
+
+func withAccounts[V any](node *clusterkit.ClusterKit) { New[V](node, "accounts", Options{}) }
+
+func TestDeploy_RefusesAFieldWithAnotherStoredName(t *testing.T) {
+	runDeploy(t, func(l *deployLab) {
+		must(l.T, l.deploy(3, withAccounts[account]))
+		old, err := Dial[account](l.NewClient(), "accounts", Options{})
+		must(l.T, err)
+		must(l.T, old.Set(l.ctx, "ann", account{Plan: "paid"}))
+
+		err = l.deploy(3, withAccounts[retaggedAccount])
+		wantError(l.T, err, clusterkit.ErrRefused)
+		wantErrorText(l.T, err, `tag it cbor:"plan"`)
+		must(l.T, l.deploy(3, withAccounts[pinnedAccount]))
+
+		retagged, err := Dial[retaggedAccount](l.NewClient(), "accounts", Options{})
+		must(l.T, err)
+		_, err = retagged.Get(l.ctx, "ann")
+		wantError(l.T, err, ErrTypeMismatch)
+		wantErrorText(l.T, err, `tag it cbor:"plan"`)
+
+		pinned, err := Dial[pinnedAccount](l.NewClient(), "accounts", Options{})
+		must(l.T, err)
+		if got, err := pinned.Get(l.ctx, "ann"); err != nil || got.Plan != "paid" {
+			l.T.Errorf("with the tag: got %+v, %v; want the plan \"paid\"", got, err)
+		}
+	})
+}
+
 func TestDeploy_AppliesTheRecordOnAllNodesThroughARollback(t *testing.T) {
 	runDeploy(t, func(l *deployLab) {
 		must(l.T, l.deploy(3, withStock(Options{TTL: time.Hour})), l.deploy(2, withStock(Options{TTL: time.Minute})))

@@ -88,7 +88,7 @@ func For[V any](c Codec) (*Typed[V], error) {
 				"declare the table with such a pointer, or choose another codec", ErrType, typ)
 		}
 		message := reflect.New(typ.Elem()).Interface().(proto.Message)
-		t.schema.addMessage(rootPath, message.ProtoReflect().Descriptor())
+		t.schema.addMessage(message.ProtoReflect().Descriptor())
 		t.unbounded = true
 		t.readBack = true
 		return t, nil
@@ -109,7 +109,10 @@ func For[V any](c Codec) (*Typed[V], error) {
 		}
 		t.shape = root
 	}
-	t.schema.addShape(rootPath, root)
+	t.schema.addShape(root)
+	if t.format == customFormat {
+		t.schema.GoNames = nil
+	}
 	t.readBack = in.readBack || t.format != cborFormat
 	t.unbounded = in.unbounded
 	t.encodingVaries = in.encodingVaries || t.format == customFormat

@@ -1,6 +1,7 @@
 package codec
 
 import (
+	"encoding/json"
 	"fmt"
 	"io"
 	"maps"
@@ -12,10 +13,13 @@ import (
 	"google.golang.org/protobuf/reflect/protoreflect"
 )
 
-// Fingerprint returns a hash of the codec and the stored shape. Unlike Schema, it covers the fields at any depth.
+// Fingerprint returns a hash of the codec and the stored shape. Unlike Schema, it covers every position, and no
+// Go name.
 func (t *Typed[V]) Fingerprint() uint64 {
 	digest := xxhash.New()
-	_, _ = digest.Write(t.Schema()) // A hash never fails.
+	stored := t.schema
+	stored.GoNames = nil
+	_, _ = digest.Write(must(json.Marshal(stored))) // A hash never fails.
 	if t.codec == (protoCodec{}) {
 		message := reflect.New(reflect.TypeFor[V]().Elem()).Interface().(proto.Message)
 		describeMessage(digest, message.ProtoReflect().Descriptor(), make(map[protoreflect.FullName]bool))

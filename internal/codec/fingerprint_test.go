@@ -21,3 +21,14 @@ func TestFingerprint_CoversFieldsBelowTheDepthOfTheSchema(t *testing.T) {
 		t.Error("an added field keeps the fingerprint")
 	}
 }
+
+// Two builds share the entries of a cache if, and only if, they store them in the same way.
+func TestFingerprint_DependsOnStoredNamesAndNotOnGoNames(t *testing.T) {
+	old := must(For[planAsPlan](nil)).Fingerprint()
+	if must(For[tierAsPlan](nil)).Fingerprint() != old {
+		t.Error("the Go name of a field changes the fingerprint")
+	}
+	if must(For[planAsTier](nil)).Fingerprint() == old {
+		t.Error("another stored name keeps the fingerprint")
+	}
+}

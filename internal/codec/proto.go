@@ -199,21 +199,32 @@ func discardUnknown(m protoreflect.Message) {
 	visitChildren(m, discardUnknown)
 }
 
-// addMessage describes the fields of a message by their numbers, as addShape does for other types.
-func (sc schema) addMessage(path string, message protoreflect.MessageDescriptor, outer ...protoreflect.FullName) {
-	if slices.Contains(outer, message.FullName()) || len(outer) == maxSchemaDepth {
-		return
+// addMessage describes a message. The stored name of a field is its number.
+func (sc *schema) addMessage(message protoreflect.MessageDescriptor) {
+	sc.addShape(shapeOfMessage(message, protoreflect.MessageKind, make(map[protoreflect.FullName]*shape)))
+	delete(sc.Kinds, rootPath) // The codec implies it.
+}
+
+// shapeOfMessage returns the shape of a message or a group, for a schema. shapes has the results so far.
+func shapeOfMessage(
+	message protoreflect.MessageDescriptor, kind protoreflect.Kind, shapes map[protoreflect.FullName]*shape,
+) *shape {
+	id := message.FullName().Append(protoreflect.Name(kind.String()))
+	if s := shapes[id]; s != nil {
+		return s
 	}
-	outer = append(outer, message.FullName())
+	s := &shape{kind: kind.String(), fields: make(map[rawKey]field)}
+	shapes[id] = s
 	for i := range message.Fields().Len() {
-		field := message.Fields().Get(i)
-		fieldPath := fmt.Sprintf("%s.%d", path, field.Number())
-		sc.Kinds[fieldPath] = field.Kind().String()
-		if field.Cardinality() == protoreflect.Repeated {
-			sc.Kinds[fieldPath] = "repeated " + field.Kind().String()
+		declared := message.Fields().Get(i)
+		f := field{
+			name: fmt.Sprint(declared.Number()), goName: string(declared.Name()),
+			shape: &shape{kind: declared.Kind().String()}, repeated: declared.Cardinality() == protoreflect.Repeated,
 		}
-		if field.Message() != nil {
-			sc.addMessage(fieldPath, field.Message(), outer...)
+		if declared.Message() != nil {
+			f.shape = shapeOfMessage(declared.Message(), declared.Kind(), shapes)
 		}
+		s.fields[rawKey(f.name)] = f
 	}
+	return s
 }

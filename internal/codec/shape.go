@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"encoding/json"
 	"fmt"
+	"maps"
 	"math/big"
 	"reflect"
 	"slices"
@@ -24,6 +25,7 @@ type shape struct {
 	kind      string
 	name      string           // distinguishes types of one kind in a schema
 	fields    map[rawKey]field // of a struct
+	embedded  []string         // the Go names of the embedded structs whose fields are among them
 	order     []string         // the names of the fields, as declared
 	key, elem *shape           // of a map or a list
 	custom    bool             // the kind does not determine which encodings the type reads
@@ -32,11 +34,13 @@ type shape struct {
 
 type field struct {
 	name   string
+	goName string
 	shape  *shape
 	typ    reflect.Type
 	quoted bool // the tag has the option "string"
 	// encoding is the option of the tag that changes the stored form, or "".
 	encoding string
+	repeated bool // of a protobuf message
 }
 
 // The kinds of shape that are not compared byte by byte.
@@ -202,6 +206,7 @@ func (in *inspector) inspectFields(s *shape, t reflect.Type, path string, outer 
 			in.unbounded = true
 		case flattened:
 			in.readBack = in.readBack || f.Type != target
+			s.embedded = append(s.embedded, f.Name)
 			in.inspectFields(s, target, fieldPath, outer)
 		default:
 			name = cmp.Or(name, f.Name)
@@ -211,7 +216,7 @@ func (in *inspector) inspectFields(s *shape, t reflect.Type, path string, outer 
 			}
 			s.order = append(s.order, name)
 			s.fields[key] = field{
-				name: name, shape: in.inspect(f.Type, fieldPath), typ: f.Type,
+				name: name, goName: f.Name, shape: in.inspect(f.Type, fieldPath), typ: f.Type,
 				quoted: strings.Contains(options, "string"), encoding: in.format.encodingOption(options),
 			}
 		}
@@ -246,6 +251,8 @@ type schema struct {
 	Version int               `json:"version,omitempty"`
 	Codec   string            `json:"codec"`
 	Kinds   map[string]string `json:"kinds"`
+	// GoNames is as in topology.TableFormat. It is empty for a custom codec, whose names for fields are unknown.
+	GoNames map[string][]string `json:"go_names,omitempty"`
 }
 
 const (
@@ -254,38 +261,95 @@ const (
 	// The mark is an entry of its own, which keeps the schema compatible with one that lacks it.
 	customSuffix = "[encoding]"
 	customMark   = "custom"
-	// maxSchemaDepth keeps the schema of mutually recursive types small. Decode checks all levels.
-	maxSchemaDepth = 6
+	// A schema has every position down to fullSchemaDepth. Below that, it describes the contents of each type only at
+	// its first maxDeepUses positions, because types that refer to each other have exponentially many.
+	// Decode checks all positions.
+	fullSchemaDepth = 6
+	maxDeepUses     = 4
 )
 
-// addShape describes s. outer lists the shapes that contain s, where a recursive type ends.
-func (sc schema) addShape(path string, s *shape, outer ...*shape) {
-	sc.Kinds[path] = strings.TrimSpace(s.kind + " " + s.name)
-	// The codec compares a tuple and a map key byte by byte, so no struct in them may change its fields.
-	isTuple := func(s *shape) bool { return s.kind == kindTuple }
-	isFixed := isTuple(s) || slices.ContainsFunc(outer, isTuple) || strings.Contains(path, "[key]")
-	if isFixed && len(s.order) > 0 {
-		sc.Kinds[path] += " (" + strings.Join(s.order, ", ") + ")"
+// A position is a place in a value.
+type position struct {
+	path  string
+	field field    // only its shape is set, unless the position is a field
+	outer []*shape // the shapes that contain it, where a recursive type ends
+}
+
+// addShape describes the type of the values, level by level.
+func (sc *schema) addShape(root *shape) {
+	deepUses := make(map[*shape]int)
+	for queue := []position{{path: rootPath, field: field{shape: root}}}; len(queue) > 0; queue = queue[1:] {
+		p, s := queue[0], queue[0].field.shape
+		sc.Kinds[p.path] = p.kind()
+		if s.custom {
+			sc.Kinds[p.path+customSuffix] = customMark
+		}
+		if slices.Contains(p.outer, s) {
+			continue
+		}
+		if len(p.outer) >= fullSchemaDepth {
+			if deepUses[s] == maxDeepUses {
+				continue
+			}
+			deepUses[s]++
+		}
+		sc.addGoNames(p.path, s)
+		queue = append(queue, p.children()...)
 	}
-	if s.custom {
-		sc.Kinds[path+customSuffix] = customMark
+}
+
+// addGoNames records the Go names of the fields of s that differ from their stored names.
+func (sc *schema) addGoNames(path string, s *shape) {
+	add := func(storedName, goName string) {
+		if sc.GoNames == nil {
+			sc.GoNames = make(map[string][]string)
+		}
+		sc.GoNames[path+"."+storedName] = []string{path + "." + goName}
 	}
-	if slices.Contains(outer, s) || len(outer) == maxSchemaDepth {
-		return
-	}
-	outer = append(outer, s)
-	for _, f := range s.fields {
-		sc.addShape(path+"."+f.name, f.shape, outer...)
-		if f.encoding != "" {
-			sc.Kinds[path+"."+f.name] += " (" + f.encoding + ")"
+	for _, key := range slices.Sorted(maps.Keys(s.fields)) {
+		if f := s.fields[key]; f.name != f.goName {
+			add(f.name, f.goName)
 		}
 	}
+	for _, name := range s.embedded {
+		add(name+topology.InlineSuffix, name)
+	}
+}
+
+// kind returns the value of the position in schema.Kinds.
+func (p position) kind() string {
+	s := p.field.shape
+	kind := strings.TrimSpace(s.kind + " " + s.name)
+	// The codec compares a tuple and a map key byte by byte, so no struct in them may change its fields.
+	isTuple := func(s *shape) bool { return s.kind == kindTuple }
+	isFixed := isTuple(s) || slices.ContainsFunc(p.outer, isTuple) || strings.Contains(p.path, "[key]")
+	if isFixed && len(s.order) > 0 {
+		kind += " (" + strings.Join(s.order, ", ") + ")"
+	}
+	if p.field.encoding != "" {
+		kind += " (" + p.field.encoding + ")"
+	}
+	if p.field.repeated {
+		kind = "repeated " + kind
+	}
+	return kind
+}
+
+// children returns the positions directly inside p, in a fixed order.
+func (p position) children() []position {
+	s := p.field.shape
+	outer := append(slices.Clip(p.outer), s)
+	var children []position
+	for _, key := range slices.Sorted(maps.Keys(s.fields)) {
+		children = append(children, position{p.path + "." + s.fields[key].name, s.fields[key], outer})
+	}
 	if s.key != nil {
-		sc.addShape(path+"[key]", s.key, outer...)
+		children = append(children, position{p.path + "[key]", field{shape: s.key}, outer})
 	}
 	if s.elem != nil {
-		sc.addShape(path+"[]", s.elem, outer...)
+		children = append(children, position{p.path + "[]", field{shape: s.elem}, outer})
 	}
+	return children
 }
 
 // Schema returns a deterministic description of the codec and the stored shape, for Compatible.
@@ -302,14 +366,12 @@ func (t *Typed[V]) Compatible(other []byte) (err error) {
 	if theirs.Version != t.schema.Version {
 		return fmt.Errorf("the table's schema has the unknown version %d: upgrade this program", theirs.Version)
 	}
-	stored := topology.TableFormat{Codec: theirs.Codec, Kinds: theirs.Kinds}
-	if err := stored.CheckReader(t.Format()); err != nil {
-		return fmt.Errorf("%w: use the table's type and codec", err)
-	}
-	return nil
+	return theirs.format().CheckReader(t.Format())
 }
 
 // Format returns the codec and the stored shape for the catalog. The caller must not modify the result.
-func (t *Typed[V]) Format() topology.TableFormat {
-	return topology.TableFormat{Codec: t.schema.Codec, Kinds: t.schema.Kinds}
+func (t *Typed[V]) Format() topology.TableFormat { return t.schema.format() }
+
+func (sc *schema) format() topology.TableFormat {
+	return topology.TableFormat{Codec: sc.Codec, Kinds: sc.Kinds, GoNames: sc.GoNames}
 }

@@ -83,7 +83,13 @@ type TableFormat struct {
 	// A suffix in parentheses names a tag or an order of fields that changes the encoding.
 	// The map omits the deepest positions of a large type.
 	Kinds map[string]string `json:"kinds"`
+	// GoNames maps a position, such as "value.plan", to the Go fields that have been stored there, oldest first, such
+	// as "value.Plan". It omits a position that has only had the field of the same name.
+	GoNames map[string][]string `json:"go_names,omitempty"`
 }
+
+// InlineSuffix ends the key in TableFormat.GoNames of an embedded struct, whose fields are stored in its parent.
+const InlineSuffix = "[inline]"
 
 // DroppedTable records that a table was dropped. A partition that was offline at that time still has to delete
 // the keys, so the record remains when the name is used again.
@@ -120,47 +126,128 @@ func (t *Topology) DeclaringNodes(table string) []string {
 	return ids
 }
 
+// Merge returns a format with the positions and the Go names of both. A shared position keeps its kind in f.
+func (f TableFormat) Merge(later TableFormat) TableFormat {
+	merged := TableFormat{Codec: f.Codec, Kinds: make(map[string]string), GoNames: f.allGoNames()}
+	maps.Copy(merged.Kinds, later.Kinds)
+	maps.Copy(merged.Kinds, f.Kinds)
+	for path, names := range later.allGoNames() {
+		merged.GoNames[path] = slices.Concat(merged.GoNames[path], without(names, merged.GoNames[path]))
+	}
+	isImplied := func(path string, names []string) bool { return slices.Equal(names, []string{path}) }
+	maps.DeleteFunc(merged.GoNames, isImplied)
+	if len(merged.GoNames) == 0 {
+		merged.GoNames = nil // Match a decoded snapshot.
+	}
+	return merged
+}
+
+// allGoNames returns a copy of GoNames that omits no position.
+func (f TableFormat) allGoNames() map[string][]string {
+	all := make(map[string][]string)
+	for path := range f.Kinds {
+		all[path] = []string{path}
+	}
+	maps.Copy(all, f.GoNames)
+	return all
+}
+
 // CheckReader returns an error if a program with the given format would misread values that are stored in format f.
-// The error has both settings. Added fields, removed fields and wider integers are harmless.
+// The error has both settings, and the fix. Added fields, removed fields and wider integers are harmless.
 func (f TableFormat) CheckReader(program TableFormat) error {
+	const fix = "declare the table as before"
 	if f.Codec != program.Codec {
-		return fmt.Errorf("the table uses the codec %q, but this program uses %q", f.Codec, program.Codec)
+		return fmt.Errorf("the table uses the codec %q, but this program uses %q: %s", f.Codec, program.Codec, fix)
+	}
+	if err := f.checkStoredNames(program); err != nil {
+		return err
 	}
 	for _, path := range slices.Sorted(maps.Keys(f.Kinds)) {
 		kind, shared := program.Kinds[path]
 		if shared && kind != f.Kinds[path] && !f.widensTo(path, kind) {
-			return fmt.Errorf("%s is %s in the table, but %s in this program", path, f.Kinds[path], kind)
+			return fmt.Errorf("%s is %s in the table, but %s in this program: %s", path, f.Kinds[path], kind, fix)
 		}
 	}
 	stored, declared := f.fieldsByParent(), program.fieldsByParent()
 	for _, parent := range slices.Sorted(maps.Keys(stored)) {
-		if err := checkFields(stored[parent], declared[parent]); err != nil {
+		if err := f.checkFields(stored[parent], declared[parent]); err != nil {
 			return err
 		}
 	}
 	return nil
 }
 
-// checkFields compares the fields of one struct. A program reads a renamed field as its zero value. In general that
-// looks like a removed and an added field, but two cases are almost certainly mistakes: a struct without any of the
-// stored fields, and a new spelling, which comes from adding a tag such as json:"user_id".
-func checkFields(stored, declared []string) error {
-	without := func(fields, others []string) []string {
-		return slices.DeleteFunc(slices.Clone(fields), func(path string) bool { return slices.Contains(others, path) })
+// checkStoredNames refuses a Go field with a stored name that it has never had, unless the program still reads the
+// field's previous one. Any build that f has recorded therefore passes, as a rollback requires.
+func (f TableFormat) checkStoredNames(program TableFormat) error {
+	stored, declared := f.allGoNames(), program.allGoNames()
+	newPaths := make(map[string]string) // by Go field
+	for _, path := range slices.Sorted(maps.Keys(declared)) {
+		for _, field := range without(declared[path], stored[path]) {
+			newPaths[field] = path
+		}
 	}
+	isLatest := make(map[string]bool) // the Go fields that are the last to have taken some position
+	for _, fields := range stored {
+		if len(fields) > 0 {
+			isLatest[fields[len(fields)-1]] = true
+		}
+	}
+	for _, path := range slices.Sorted(maps.Keys(stored)) {
+		for i, field := range stored[path] {
+			hasMovedOn := isLatest[field] && i < len(stored[path])-1
+			if newPaths[field] != "" && declared[path] == nil && !hasMovedOn {
+				return fmt.Errorf("the field %s is stored as %s in the table, but as %s in this program: %s",
+					field, path, newPaths[field], f.howToStoreAt(path))
+			}
+		}
+	}
+	return nil
+}
+
+// checkFields compares the fields of one struct. A field with a new Go name and a new stored name looks like a removed
+// and an added field, but two cases are almost certainly mistakes: a struct without any of the stored fields, and a
+// new spelling, such as UserID for UserId.
+func (f TableFormat) checkFields(stored, declared []string) error {
 	removed, added := without(stored, declared), without(declared, stored)
 	for _, before := range removed {
 		for _, after := range added {
 			if strings.EqualFold(separators.Replace(before), separators.Replace(after)) {
-				return fmt.Errorf("the table has the field %s, but this program calls it %s", before, after)
+				return fmt.Errorf("the table has the field %s, but this program calls it %s: %s",
+					before, after, f.howToStoreAt(before))
 			}
 		}
 	}
 	if len(removed) == len(stored) && len(added) > 0 {
-		return fmt.Errorf("the table has the fields %s, but this program has only others: %s",
-			ListFields(stored), ListFields(declared))
+		return fmt.Errorf("the table has the fields %s, but this program has only others: %s: if you renamed %s, %s",
+			ListFields(stored), ListFields(declared), stored[0], f.howToStoreAt(stored[0]))
 	}
 	return nil
+}
+
+// howToStoreAt tells a programmer how to store a field at a position of f.
+func (f TableFormat) howToStoreAt(path string) string {
+	field := cmp.Or(f.allGoNames()[path]...) // Unlike a stored name, a Go name has no dots.
+	name := strings.TrimPrefix(path, field[:strings.LastIndexByte(field, '.')+1])
+	for _, option := range []string{"keyasint", "string"} {
+		if strings.HasSuffix(f.Kinds[path], " ("+option+")") {
+			name += "," + option
+		}
+	}
+	switch {
+	case strings.HasSuffix(name, InlineSuffix):
+		return "embed it without a name in its tag"
+	case f.Codec == "cbor" || f.Codec == "json":
+		return fmt.Sprintf("tag it %s:%q", f.Codec, name)
+	case f.Codec == "protobuf":
+		return "give it the number " + name
+	}
+	return "name it " + name
+}
+
+// without returns the elements of all that others lacks.
+func without(all, others []string) []string {
+	return slices.DeleteFunc(slices.Clone(all), func(s string) bool { return slices.Contains(others, s) })
 }
 
 var separators = strings.NewReplacer("_", "", "-", "")

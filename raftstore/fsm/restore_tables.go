@@ -135,7 +135,7 @@ func checkFit(t *topology.Topology, tables []topology.Table) error {
 			return fmt.Errorf("%q is a %s in the cluster, but a %s in the backup: restore it under another name",
 				table.Name, recorded.Options.Kind(), table.Options.Kind())
 		} else if err := table.Format.CheckReader(recorded.Format); err != nil {
-			return fmt.Errorf("the backup has another type or codec for %s %q: %w: restore it under another name",
+			return fmt.Errorf("the backup has another type or codec for %s %q (%w): restore it under another name",
 				table.Options.Kind(), table.Name, err)
 		}
 		if supported := supportedVersion(t, table.Name, table.Version); supported < table.Version {
@@ -284,6 +284,7 @@ func (c PublishRestore) apply(d *draft) Outcome {
 		d.recordTable(hidden.Name, hidden.Format, hidden.Options, hidden.Version)
 		table := *d.next.Table(hidden.Name)
 		d.recordDrop(topology.DroppedTable{Name: table.StorageName(), Index: d.index, Successor: hidden.Storage})
+		table.Format.GoNames = hidden.Format.Merge(table.Format).GoNames // Those of the backup are older.
 		table.Storage = hidden.Storage
 		table.RestoredAt = d.index
 		table.Partitions = hidden.Partitions

@@ -21,7 +21,7 @@ import (
 //
 //   - Every table in the record of a node is in the catalog. A drop therefore never surprises a node's program.
 //   - The codec of a table never changes.
-//   - A declaration only adds positions to a recorded format. It changes no recorded option.
+//   - A declaration only adds positions and Go names to a recorded format. It changes no recorded option.
 
 // TableDeclaration is a table of a registering node.
 type TableDeclaration struct {
@@ -96,8 +96,7 @@ func (c TableDeclaration) check(t *topology.Topology) error {
 	if err := validateTable(c.Name, c.Options); err != nil {
 		return err
 	}
-	const advice = "declare the table as before, and copy its values into a table with a new name; " +
-		"docs/tables.md describes the steps"
+	const alternative = "copy the values into a table with a new name; docs/tables.md describes the steps"
 	recorded := t.Table(c.Name)
 	if recorded == nil {
 		return nil
@@ -107,9 +106,9 @@ func (c TableDeclaration) check(t *topology.Topology) error {
 			c.Name, recorded.Options.Kind(), c.Options.Kind())
 	}
 	if err := recorded.Format.CheckReader(c.Format); err != nil && c.Options.StateMachine {
-		return fmt.Errorf("the commands of state machine %q: %w: keep the old fields, and add new ones", c.Name, err)
+		return fmt.Errorf("the commands of state machine %q: %w; a build may add new fields", c.Name, err)
 	} else if err != nil {
-		return fmt.Errorf("table %q: %w: %s", c.Name, err, advice)
+		return fmt.Errorf("table %q: %w, or %s", c.Name, err, alternative)
 	}
 	return nil
 }
@@ -154,21 +153,19 @@ func (d *draft) recordTable(name string, format topology.TableFormat, options to
 	if old != nil {
 		table = *old
 	}
-	kinds := make(map[string]string)
-	maps.Copy(kinds, format.Kinds)
-	maps.Copy(kinds, table.Format.Kinds)
-	table.Format.Kinds = kinds
+	table.Format = table.Format.Merge(format)
 	if old == nil || !isSameFormat(old.Format, table.Format) {
 		d.putTable(&table)
 	}
 }
 
 func isSameFormat(a, b topology.TableFormat) bool {
-	return a.Codec == b.Codec && maps.Equal(a.Kinds, b.Kinds)
+	return a.Codec == b.Codec && maps.Equal(a.Kinds, b.Kinds) && maps.EqualFunc(a.GoNames, b.GoNames, slices.Equal)
 }
 
 // formatID returns a value for Table.FormatID.
 func formatID(format topology.TableFormat) uint32 {
+	format.GoNames = nil               // They do not change what is stored.
 	encoded, _ := json.Marshal(format) // The type always has a JSON form, with sorted keys.
 	return crc32.ChecksumIEEE(encoded)
 }
@@ -202,7 +199,7 @@ func (c AlterTable) apply(d *draft) Outcome {
 		table.Options.WallClockTTL = *c.WallClockTTL
 	}
 	if c.ResetFormat {
-		table.Format.Kinds = nil
+		table.Format = topology.TableFormat{Codec: old.Format.Codec}
 	}
 	if err := validateTable(table.Name, table.Options); err != nil {
 		return invalid(err.Error())

@@ -209,6 +209,7 @@ func (s *Service) reviewDeclarations() {
 			return
 		}
 	}
+	s.warnOfLimitedFormats()
 	for _, recorded := range s.node.Topology().Tables {
 		declared := s.declared[recorded.Name]
 		if declared == nil {

@@ -106,12 +106,12 @@ func (s *Service) DeclareReconciler(table string, call reconcile.Func) error {
 
 // Declarations implements tablehost.Service.
 func (s *Service) Declarations() []fsm.TableDeclaration {
+	formats := s.limitedFormats()
 	var declarations []fsm.TableDeclaration
 	for _, name := range slices.Sorted(maps.Keys(s.declared)) {
 		table := s.declared[name]
-		format := limitFormat(table.Format, min(maxFormatBytes, maxTotalFormatBytes/len(s.declared)))
 		declarations = append(declarations, fsm.TableDeclaration{
-			Name: name, Format: format, Options: table.Options, Version: table.Version,
+			Name: name, Format: formats[name], Options: table.Options, Version: table.Version,
 		})
 	}
 	return declarations
@@ -119,24 +119,68 @@ func (s *Service) Declarations() []fsm.TableDeclaration {
 
 // Limits of the positions in one format, and in all formats of a registration, which is one request to the leader.
 const (
-	maxFormatBytes      = 64 << 10
+	maxFormatBytes      = 192 << 10
 	maxTotalFormatBytes = 512 << 10
 )
 
-// limitFormat returns a format without the deepest positions, so that the others have at most maxBytes in JSON.
-// The codec still checks all positions when it reads a value.
-func limitFormat(format topology.TableFormat, maxBytes int) topology.TableFormat {
-	paths := slices.SortedFunc(maps.Keys(format.Kinds), func(a, b string) int {
+// limitedFormats returns the format of each table within the limits. Small formats leave the rest of their share to
+// larger ones.
+func (s *Service) limitedFormats() map[string]topology.TableFormat {
+	sizes := make(map[string]int)
+	for name, table := range s.declared {
+		_, sizes[name] = limitFormat(table.Format, maxFormatBytes)
+	}
+	names := slices.SortedFunc(maps.Keys(sizes), func(a, b string) int {
+		return cmp.Or(cmp.Compare(sizes[a], sizes[b]), cmp.Compare(a, b))
+	})
+	formats := make(map[string]topology.TableFormat)
+	room := maxTotalFormatBytes
+	for i, name := range names {
+		format, size := limitFormat(s.declared[name].Format, min(maxFormatBytes, room/(len(names)-i)))
+		formats[name] = format
+		room -= size
+	}
+	return formats
+}
+
+// warnOfLimitedFormats logs each table that has fields for which the cluster cannot refuse a change.
+func (s *Service) warnOfLimitedFormats() {
+	for name, format := range s.limitedFormats() {
+		if omitted := len(s.declared[name].Format.Kinds) - len(format.Kinds); omitted > 0 {
+			s.logger.Warn("a table's type is too large for the catalog, so the cluster cannot refuse a change of its "+
+				"deepest fields; keep their types and stored names, or use smaller types",
+				"table", name, "unchecked_fields", omitted)
+		}
+	}
+}
+
+// limitFormat returns a format without the deepest positions, so that the others have at most maxBytes in JSON, and
+// their size. The codec still checks the kinds of all positions when it reads a value.
+func limitFormat(format topology.TableFormat, maxBytes int) (limited topology.TableFormat, size int) {
+	paths := slices.AppendSeq(slices.Collect(maps.Keys(format.Kinds)), maps.Keys(format.GoNames))
+	slices.SortFunc(paths, func(a, b string) int {
 		return cmp.Or(cmp.Compare(strings.Count(a, "."), strings.Count(b, ".")), cmp.Compare(a, b))
 	})
-	limited := topology.TableFormat{Codec: format.Codec, Kinds: make(map[string]string)}
-	size := 0
-	for _, path := range paths {
-		size += len(path) + len(format.Kinds[path]) + len(`"":"",`)
-		if size > maxBytes {
+	limited = topology.TableFormat{
+		Codec: format.Codec, Kinds: make(map[string]string), GoNames: make(map[string][]string),
+	}
+	for _, path := range slices.Compact(paths) {
+		kind, hasKind := format.Kinds[path]
+		goNames, hasGoNames := format.GoNames[path]
+		needed := len(path) + len(kind) + len(`"":"",`)
+		for _, name := range goNames {
+			needed += len(path) + len(name) + len(`"":[""],`)
+		}
+		if size+needed > maxBytes {
 			break
 		}
-		limited.Kinds[path] = format.Kinds[path]
+		size += needed
+		if hasKind {
+			limited.Kinds[path] = kind
+		}
+		if hasGoNames {
+			limited.GoNames[path] = goNames
+		}
 	}
-	return limited
+	return limited, size
 }

@@ -16,8 +16,11 @@ func TestCheckCopy_RefusesStateMachinesAndValuesThatWouldBeMisread(t *testing.T)
 	kinds := map[string]string{"value.Count": "int64"}
 	old, machine := table("old", "cbor", kinds), table("ledger", "cbor", kinds)
 	machine.Options.StateMachine = true
+	retagged := table("new", "cbor", map[string]string{"value.total": "int64"})
+	retagged.Format.GoNames = map[string][]string{"value.total": {"value.Count"}}
 	for want, pair := range map[string][2]*topology.Table{
 		`"ledger" is a state machine`: {machine, old},
+		"is stored as value.Count":    {old, retagged},
 		"has no keys":                 {old, machine},
 		`the codec "cbor"`:            {old, table("new", "json", kinds)},
 		"value.Count is int64":        {old, table("new", "cbor", map[string]string{"value.Count": "string"})},
