@@ -162,7 +162,7 @@ func registerNode(i int) fsm.RegisterNode {
 		IP:   fmt.Sprintf("10.0.0.%d:8080", i), RaftAddr: fmt.Sprintf("10.0.0.%d:9001", i),
 		GossipAddr: fmt.Sprintf("10.0.0.%d:10001", i),
 		Zone:       "z1", Weight: 1, Services: map[string]string{"kv": fmt.Sprintf("10.0.0.%d:7000", i)},
-		Release: "0.1.0", MinClusterVersion: 12, MaxClusterVersion: 12,
+		Release: "0.1.0", MinClusterVersion: 13, MaxClusterVersion: 13,
 	}}
 }
 

@@ -292,7 +292,7 @@ func (h *Handler) raiseClusterVersion(r *http.Request, in struct {
 }) error {
 	if in.ClusterVersion == nil {
 		return codeMissingParam.errorf(
-			`the field cluster_version is required: {"cluster_version":12}; GET /status shows the highest possible one`)
+			`the field cluster_version is required: {"cluster_version":13}; GET /status shows the highest possible one`)
 	}
 	return h.node.Operate(r.Context(), fsm.RaiseClusterVersion{To: *in.ClusterVersion})
 }

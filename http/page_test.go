@@ -222,7 +222,7 @@ func TestPage_ShowsVersions(t *testing.T) {
 	browser := newChromium(t)
 	pageURL, _ := serveDashboard(t, newTestHandler(newUpgradedNode()))
 	page := browser.open(pageURL)
-	page.await(shows("#cluster-version", "12, ready for 13") + " && " + shows("#nodes tr", "0.2.0 (12–13)"))
+	page.await(shows("#cluster-version", "13, ready for 14") + " && " + shows("#nodes tr", "0.2.0 (13–14)"))
 }
 
 // checkFits fails the test if the page or one of its elements is wider than its space.

@@ -28,11 +28,11 @@ func commitAndRead(c *cluster, commands ...fsm.Command) []byte {
 	return entry.Data
 }
 
-// wantFormat checks the version of an entry or snapshot. Only version 12 is plain JSON.
+// wantFormat checks the version of an entry or snapshot. Only version 13 is plain JSON.
 func wantFormat(t *testing.T, what string, encoded []byte, want int) {
 	t.Helper()
 	got, isJSON := fsm.ClusterVersionOf(encoded), json.Valid(encoded[1:])
-	if got != want || isJSON != (want == 12) {
+	if got != want || isJSON != (want == 13) {
 		t.Errorf("%s: got version %d (JSON: %t), want version %d", what, got, isJSON, want)
 	}
 }
@@ -43,20 +43,20 @@ func TestNextBuild_UsesNewFormatOnlyAfterRaise(t *testing.T) {
 		c := newCluster(t, 3, shortLog)
 		for _, m := range c.members {
 			record := m.node()
-			record.MaxClusterVersion = 13
-			wantFormat(t, "entry before the raise", commitAndRead(c, fsm.RegisterNode{Node: record}), 12)
+			record.MaxClusterVersion = 14
+			wantFormat(t, "entry before the raise", commitAndRead(c, fsm.RegisterNode{Node: record}), 13)
 		}
 		absent := c.follower(c.leader())
 		absent.crash()
-		wantFormat(t, "the raise", commitAndRead(c, fsm.RaiseClusterVersion{To: 13}), 12)
+		wantFormat(t, "the raise", commitAndRead(c, fsm.RaiseClusterVersion{To: 14}), 13)
 		for i := range 5 {
-			wantFormat(t, "entry after the raise", commitAndRead(c, fsm.PutData{Key: fmt.Sprint(i)}), 13)
+			wantFormat(t, "entry after the raise", commitAndRead(c, fsm.PutData{Key: fmt.Sprint(i)}), 14)
 		}
 		if err := c.leader().store.raft.Snapshot().Error(); err != nil {
 			t.Fatal(err)
 		}
-		if got := absent.id.ClusterVersion(); got != 12 {
-			t.Errorf("the absent node's DataDir has version %d, want 12", got)
+		if got := absent.id.ClusterVersion(); got != 13 {
+			t.Errorf("the absent node's DataDir has version %d, want 13", got)
 		}
 
 		absent.start()
@@ -74,10 +74,10 @@ func TestNextBuild_UsesNewFormatOnlyAfterRaise(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		wantFormat(t, "snapshot", state, 13)
+		wantFormat(t, "snapshot", state, 14)
 		for _, m := range c.members {
-			if got := m.id.ClusterVersion(); got != 13 {
-				t.Errorf("the DataDir of %s has version %d, want 13", m.name, got)
+			if got := m.id.ClusterVersion(); got != 14 {
+				t.Errorf("the DataDir of %s has version %d, want 14", m.name, got)
 			}
 		}
 	})

@@ -42,7 +42,7 @@ func TestStart_RefusesANewerDataDirAndChangesNothing(t *testing.T) {
 		l.Stop(1)
 		for _, change := range []struct{ file, old, newer string }{
 			{"identity.json", `"format": 12`, `"format": 99`},
-			{"identity.json", `"cluster_version": 12`, `"cluster_version": 99`},
+			{"identity.json", `"cluster_version": 13`, `"cluster_version": 99`},
 			{"replica/format", "5", "99"},
 			{"replica/wal/segment-1.wal", "CKITWAL\n\x01", "CKITWAL\n\x63"},
 		} {

@@ -109,8 +109,8 @@ func TestStart_RefusesAnUnreleasedDataDirAndChangesNothing(t *testing.T) {
 		l.Stop(1)
 		replaceInFile(l.T, filepath.Join(l.Dir(1), "replica", "format"), "5", "4")
 		wantRefusal(1, "have format version 4")
-		replaceInFile(l.T, filepath.Join(l.Dir(1), "identity.json"), `"cluster_version": 12`, `"cluster_version": 11`)
-		wantRefusal(1, "identity.json has cluster version 11")
+		replaceInFile(l.T, filepath.Join(l.Dir(1), "identity.json"), `"cluster_version": 13`, `"cluster_version": 12`)
+		wantRefusal(1, "identity.json has cluster version 12")
 
 		extractDataDirs(l.T, archive, filepath.Dir(l.Dir(1)))
 		wantRefusal(2, "identity.json has format 2")

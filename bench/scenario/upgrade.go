@@ -21,8 +21,8 @@ import (
 )
 
 const (
-	// nextBuildTag selects the test build of the library. It supports cluster versions 12 and 13, and encodes the Raft
-	// entries and snapshots of version 13 in a format that the normal build cannot read.
+	// nextBuildTag selects the test build of the library. It supports cluster versions 13 and 14, and encodes the Raft
+	// entries and snapshots of version 14 in a format that the normal build cannot read.
 	nextBuildTag = "clusterkit_next"
 	// upgradeTimeout limits the steps of one cluster.
 	upgradeTimeout = 10 * time.Minute
@@ -30,8 +30,8 @@ const (
 	maxUpgradeWait = 250 * time.Millisecond
 	// writesPerStep is the number of writes that must be acknowledged after each step.
 	writesPerStep = 100
-	// refusalText is part of the error with which the old build refuses cluster version 13.
-	refusalText = "supports 12; use a newer release of ClusterKit"
+	// refusalText is part of the error with which the old build refuses cluster version 14.
+	refusalText = "supports 13; use a newer release of ClusterKit"
 )
 
 var upgradeCommand = command.Command{
@@ -151,7 +151,7 @@ func (u *upgrade) upgradeAllNodes(ctx context.Context) error {
 	if err := u.upgradeNodes(ctx, u.Nodes()); err != nil {
 		return err
 	}
-	return u.awaitVersions(ctx, 12, 13)
+	return u.awaitVersions(ctx, 13, 14)
 }
 
 func (u *upgrade) refuseRaise(ctx context.Context) error {
@@ -160,7 +160,7 @@ func (u *upgrade) refuseRaise(ctx context.Context) error {
 	if !ok || response.Status != http.StatusConflict || !strings.Contains(string(response.Body), "by node-3 (") {
 		return fmt.Errorf("got %v, want a conflict that names node-3", err)
 	}
-	return u.awaitVersions(ctx, 12, 12)
+	return u.awaitVersions(ctx, 13, 13)
 }
 
 // rollBackLeader starts the old build on a log that the new build has written as the leader.
@@ -204,10 +204,10 @@ func (u *upgrade) raiseWithoutFirstNode(ctx context.Context) error {
 	if err := u.raise(ctx); err != nil {
 		return err
 	}
-	return errors.Join(u.commitEntry(ctx), u.awaitVersions(ctx, 13, 13))
+	return errors.Join(u.commitEntry(ctx), u.awaitVersions(ctx, 14, 14))
 }
 
-// refuseOldBuildOnFirstNode starts the old build on a DataDir that still has version 12. The Raft leader refuses
+// refuseOldBuildOnFirstNode starts the old build on a DataDir that still has version 13. The Raft leader refuses
 // the node each time, whether or not it has a JoinAddr.
 func (u *upgrade) refuseOldBuildOnFirstNode(ctx context.Context) error {
 	n := u.Nodes()[0]
@@ -220,7 +220,7 @@ func (u *upgrade) refuseOldBuildOnFirstNode(ctx context.Context) error {
 	if err := u.start(ctx, n, u.newBuild); err != nil {
 		return err
 	}
-	return u.awaitVersions(ctx, 13, 13)
+	return u.awaitVersions(ctx, 14, 14)
 }
 
 func (u *upgrade) refuseDowngrade(ctx context.Context) error {
@@ -259,7 +259,7 @@ func (u *upgrade) killLeaderDuringRaise(ctx context.Context) error {
 	if err := u.start(ctx, leader, u.newBuild); err != nil {
 		return err
 	}
-	return u.awaitVersions(ctx, 13, 13)
+	return u.awaitVersions(ctx, 14, 14)
 }
 
 // upgradeNodes restarts those nodes that run the old build with the new build, one at a time.
@@ -325,7 +325,7 @@ func (u *upgrade) wantRefusal(ctx context.Context, n *cluster.Node) error {
 }
 
 func (u *upgrade) raise(ctx context.Context) error {
-	return u.Cluster.Post(ctx, "/upgrade", map[string]int{"cluster_version": 13})
+	return u.Cluster.Post(ctx, "/upgrade", map[string]int{"cluster_version": 14})
 }
 
 // commitEntry appends an entry to the Raft log, in the format of the current cluster version.

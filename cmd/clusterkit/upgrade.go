@@ -18,8 +18,8 @@ type upgradeCmd struct {
 // Help implements kong.HelpProvider.
 func (*upgradeCmd) Help() string {
 	return `A patch release needs only a rollout. A minor release may also bring new formats, which the nodes use ` +
-		`only after this command, so that you can go back until then. Suppose that your cluster has version 12, ` +
-		`and that the new release supports 12 to 13:
+		`only after this command, so that you can go back until then. Suppose that your cluster has version 13, ` +
+		`and that the new release supports 13 to 14:
 
  1. Check in the changelog that the release supports the version that "clusterkit status" shows.
 
@@ -29,7 +29,7 @@ func (*upgradeCmd) Help() string {
 
  4. Upgrade the clients, this program, and every image from which a node can start.
 
- 5. Run "clusterkit upgrade 13". This cannot be undone.
+ 5. Run "clusterkit upgrade 14". This cannot be undone.
 
 ` + "If a node does not support the version, even one that is down, the command names it and exits with status 1. " +
 		"Upgrade or remove that node. With --wait, the command retries until every node supports the version.\n\n" +

@@ -13,7 +13,7 @@ import (
 // Clients in other languages parse this JSON, so its format must not change.
 func TestDocument_MatchesGoldenFile(t *testing.T) {
 	t.Parallel()
-	snapshot, err := os.ReadFile("../../raftstore/fsm/testdata/log/v12/snapshot")
+	snapshot, err := os.ReadFile("../../raftstore/fsm/testdata/log/v13/snapshot")
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -1,8 +1,8 @@
 // Package version names this release, and the cluster versions that it supports.
 //
 // A cluster version is a number that stands for a set of stored and transmitted formats. It changes only when a format
-// changes, so many releases can share one. For example, a release that supports 12 to 13 can join a cluster of version
-// 12, and writes the formats of 12 until an operator raises the version. A release that supports only 12 is refused
+// changes, so many releases can share one. For example, a release that supports 13 to 14 can join a cluster of version
+// 13, and writes the formats of 13 until an operator raises the version. A release that supports only 13 is refused
 // after that. The package is pure.
 package version
 
@@ -11,8 +11,8 @@ import "fmt"
 // Release is the semantic version of this source tree, without the leading "v".
 const Release = "0.1.0"
 
-// FirstCluster is the cluster version of release 0.1.0. Only unreleased builds had versions 1 to 11.
-const FirstCluster = 12
+// FirstCluster is the cluster version of release 0.1.0. Only unreleased builds had versions 1 to 12.
+const FirstCluster = 13
 
 // Cluster returns the cluster versions that this release supports. .github/CONTRIBUTING.md says when they change.
 func Cluster() Range { return Range{Min: FirstCluster, Max: maxCluster} }

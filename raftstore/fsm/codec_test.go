@@ -75,7 +75,7 @@ func sampleCommands() []Command {
 			},
 			{Kind: topology.ProblemDisconnected, Node: "node-1", Peer: "node-2"},
 		}},
-		RaiseClusterVersion{To: 12},
+		RaiseClusterVersion{To: 13},
 		RaiseTokens{Revision: 9},
 		RaiseOffsets{Revision: 9},
 		RebuildTables{Node: "node-1", UUID: "u", Incarnation: 2, Responders: map[string]uint64{"node-2": 1}},
@@ -89,7 +89,7 @@ func sampleCommands() []Command {
 		MarkLagging{Partition: 1, Epoch: 2, Node: "node-1", LogSession: 4, Transient: true},
 		AlterTable{Name: "users", TTL: new(time.Hour), PrimaryOnly: new(false), ResetFormat: true},
 		BeginRestore{ID: "r", Source: "s", Overwrite: true, Revision: 9, RaisesTokens: true, Tables: []topology.Table{
-			{Name: "users", Format: usersTable("cbor", "").Format, ClockOffset: time.Hour},
+			{Name: "users", Format: usersWith("Plan:plan").Format, ClockOffset: time.Hour},
 		}},
 		SealRestore{ID: "r", Node: "node-1"},
 		UnsealRestore{ID: "r"},
@@ -202,7 +202,7 @@ func TestCodec_MatchesTheGoldenFiles(t *testing.T) {
 			if err != nil {
 				t.Fatal(err)
 			}
-			return golden.Format(t, filepath.Join("testdata", "log", "v12", name), encoded)
+			return golden.Format(t, filepath.Join("testdata", "log", "v13", name), encoded)
 		}
 	}
 	var covered []string
@@ -240,7 +240,7 @@ func TestCodec_HasOnlyTheReleasedFields(t *testing.T) {
 		fields = appendFields(fields, kind, reflect.TypeOf(command))
 	}
 	slices.Sort(fields)
-	golden.Format(t, "testdata/log/v12-fields.golden", []byte(strings.Join(fields, "\n")+"\n"))
+	golden.Format(t, "testdata/log/v13-fields.golden", []byte(strings.Join(fields, "\n")+"\n"))
 }
 
 // appendFields appends the JSON path and the kind of each scalar in a type.
@@ -281,32 +281,32 @@ func TestDecode_RejectsMalformedInput(t *testing.T) {
 		"format version 7":         "\x07{}",
 		"format version 8":         "\x08{}",
 		"format version 9":         "\x09{}",
-		"format version 11":        "\x0b{}",
+		"format version 12":        "\x0c{}",
 		"format version 99":        "\x63{}",
-		"unknown command kind":     "\x0c" + `{"commands":[{"kind":"reboot","body":{}}]}`,
-		"unknown field":            "\x0c" + `{"commands":[{"kind":"place","body":{"Node":"a"}}]}`,
-		"bytes after the value":    "\x0c" + `{"commands":[]}x`,
-		"decode place":             "\x0c" + `{"commands":[{"kind":"place"}]}`,
-		"at most 128":              "\x0c" + `{"id":"` + strings.Repeat("x", 129) + `"}`,
-		"cannot unmarshal":         "\x0c" + `{"commands":8}`,
-		"cannot unmarshal number ": "\x0c" + `{"commands":[{"kind":"place","body":{"Partition":1e99}}]}`,
+		"unknown command kind":     "\x0d" + `{"commands":[{"kind":"reboot","body":{}}]}`,
+		"unknown field":            "\x0d" + `{"commands":[{"kind":"place","body":{"Node":"a"}}]}`,
+		"bytes after the value":    "\x0d" + `{"commands":[]}x`,
+		"decode place":             "\x0d" + `{"commands":[{"kind":"place"}]}`,
+		"at most 128":              "\x0d" + `{"id":"` + strings.Repeat("x", 129) + `"}`,
+		"cannot unmarshal":         "\x0d" + `{"commands":8}`,
+		"cannot unmarshal number ": "\x0d" + `{"commands":[{"kind":"place","body":{"Partition":1e99}}]}`,
 	}
 	for want, b := range entries {
 		if e, err := DecodeEntry([]byte(b)); err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("entry %q: got %+v, %v, want an error with %q", b, e, err, want)
 		}
 	}
-	head := "\x0c" +
+	head := "\x0d" +
 		`{"cluster_id":"c","config":{"ClusterName":"n","PartitionCount":1,"ReplicationFactor":1},"version":9,` +
-		`"cluster_version":12,"initial_partitions":1,"buckets":1,`
+		`"cluster_version":13,"initial_partitions":1,"buckets":1,`
 	node := `"nodes":[{"ID":"a","UUID":"u","Incarnation":1,"Weight":1,"State":1}],`
 	snapshots := map[string]string{
 		"no bytes":           "",
-		"never bootstrapped": "\x0c" + `{"nodes":[null]}`,
+		"never bootstrapped": "\x0d" + `{"nodes":[null]}`,
 		"node 0 is missing": head +
 			`"nodes":[null],"partitions":[{"ID":"partition-0","Replicas":[{"Node":"a"}]}]}`,
 		"0 partitions, configured 1": head + `"partitions":null}`,
-		"PartitionCount 99999999999": "\x0c" +
+		"PartitionCount 99999999999": "\x0d" +
 			`{"cluster_id":"c","config":{"ClusterName":"n","PartitionCount":99999999999,"ReplicationFactor":1}}`,
 		"partition 0 is missing": head + `"partitions":[null]}`,
 		"missing or misnamed":    head + `"partitions":[{"ID":"partition-0","Index":-1}]}`,
@@ -324,7 +324,7 @@ func TestDecode_RejectsMalformedInput(t *testing.T) {
 		"node Weight -1": head +
 			`"nodes":[{"ID":"a","UUID":"u","Incarnation":1,"Weight":-1,"State":1}],` +
 			`"partitions":[{"ID":"partition-0"}]}`,
-		"but cluster version 13": head + `"cluster_version":13,"partitions":[{"ID":"partition-0"}]}`,
+		"but cluster version 14": head + `"cluster_version":14,"partitions":[{"ID":"partition-0"}]}`,
 		"300 receipts": head + `"partitions":[{"ID":"partition-0"}],"receipts":[` +
 			strings.Repeat("{},", 299) + `{}]}`,
 	}

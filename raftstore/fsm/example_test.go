@@ -77,7 +77,7 @@ func ExampleEncodeEntry() {
 	fmt.Println(b[0], string(b[1:]))
 	fmt.Printf("%+v %v\n", e.Commands[0], err)
 	// Output:
-	// 12 {"id":"e-1","commands":[{"kind":"move_settle","body":{"Partition":3,"Session":42}}]}
+	// 13 {"id":"e-1","commands":[{"kind":"move_settle","body":{"Partition":3,"Session":42}}]}
 	// {Partition:3 Session:42} <nil>
 }
 

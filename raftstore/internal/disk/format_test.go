@@ -20,7 +20,7 @@ func TestIdentity_MatchesTheGoldenFile(t *testing.T) {
 	err = identity.update(func(record *identityRecord) {
 		*record = identityRecord{
 			Format: identityFormat, UUID: "6f1c2a8e-0d3b-4f57-9c1e-2b7a5d9e4c10", NodeID: "node-7", ClusterID: "c-1",
-			ClusterName: "shop", Incarnation: 41, Partitions: 16, ClusterVersion: 12,
+			ClusterName: "shop", Incarnation: 41, Partitions: 16, ClusterVersion: 13,
 		}
 	})
 	content, readErr := os.ReadFile(identity.path("identity.json"))
