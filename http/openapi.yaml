@@ -531,7 +531,8 @@ paths:
       security: [{token: []}]
       summary: Read, list or watch keys
       description: |
-        A listing is in key order. Continue while the response has a cursor.
+        A listing is in key order. While the response has a cursor, repeat the request with it. A cursor from another
+        prefix or order gets status 400.
 
         A watch of a prefix sends resync (drop your state), a put for each entry, and synced. Each change then follows as
         put, delete or expire, and an error as failure. To resume, send the last id as Last-Event-ID or as cursor. If it
@@ -541,6 +542,13 @@ paths:
       parameters:
         - {name: entry, in: query, schema: {const: true}, description: Return the key's entry instead of only its value}
         - {name: prefix, in: query, schema: {type: string}}
+        - {name: reverse, in: query, schema: {const: true}, description: List from the greatest key down}
+        - name: after
+          in: query
+          schema: {type: string}
+          description: |
+            List the keys that follow this one, in the order of the listing. A key that is not empty must start with
+            the prefix, or the status is 400. A cursor continues the listing from a later key.
         - {name: limit, in: query, schema: {type: integer, minimum: 1, maximum: 1000, default: 100}}
         - {name: cursor, in: query, schema: {type: string}}
         - {name: keys_only, in: query, schema: {const: true}}

@@ -5,34 +5,45 @@ import (
 	"iter"
 
 	"github.com/skshohagmiah/clusterkit/replica/internal/protocol"
+	"github.com/skshohagmiah/clusterkit/replica/internal/rawtable"
 )
 
-// A ScanOption selects a part of the keys of [Table.Scan] or [Table.Keys]. The zero value changes nothing.
-type ScanOption struct{ apply func(*protocol.Range) }
+// A ScanOption selects a part of the keys of [Table.Scan], [Table.Keys] or [TxnTable.Scan], or their order. The order
+// of the options does not matter. The zero value changes nothing.
+type ScanOption struct{ apply func(*rawtable.ScanOptions) }
 
-// After skips the keys up to and including key. Pass the last key of a page to get the next page.
+// After skips the keys up to and including key, in the order of the scan. Pass the last key of a page to get the next
+// page, and an empty key to get the first. Any other key must start with the prefix of the scan, or the error is
+// [ErrInvalid]. The key need not exist.
 func After(key string) ScanOption {
-	return ScanOption{func(r *protocol.Range) { r.Start = protocol.KeyAfter(key) }}
+	return ScanOption{func(o *rawtable.ScanOptions) { o.After = key }}
 }
 
 // Limit ends a scan after n keys. Zero means no limit, and a negative n is [ErrInvalid].
 func Limit(n int) ScanOption {
-	return ScanOption{func(r *protocol.Range) { r.Limit = n }}
+	return ScanOption{func(o *rawtable.ScanOptions) { o.Limit = n }}
 }
 
-func rangeOf(prefix string, options []ScanOption) protocol.Range {
-	keys := protocol.Range{Prefix: prefix}
+// Reverse makes a scan begin with the greatest key, and go down. If the keys end with a time or a counter of a fixed
+// width, Reverse and Limit(50) return the latest 50 rows without reading the others. [After] then continues with
+// the older ones.
+func Reverse() ScanOption {
+	return ScanOption{func(o *rawtable.ScanOptions) { o.Reverse = true }}
+}
+
+func collectScanOptions(options []ScanOption) rawtable.ScanOptions {
+	var collected rawtable.ScanOptions
 	for _, option := range options {
 		if option.apply != nil {
-			option.apply(&keys)
+			option.apply(&collected)
 		}
 	}
-	return keys
+	return collected
 }
 
-// Scan returns the entries whose keys start with prefix, in the byte order of the keys. It fetches them in
-// pages, and its memory does not depend on the size of the table. If the prefix contains a complete hash tag,
-// Scan reads only one partition.
+// Scan returns the entries whose keys start with prefix, in the byte order of the keys, or with [Reverse] in the
+// opposite order. It fetches them in pages, and its memory does not depend on the size of the table. If the prefix
+// contains a complete hash tag, Scan reads only one partition.
 //
 // A scan is not a snapshot. A key that exists during the whole scan appears exactly once, with a value that it
 // had during the scan. Other keys appear at most once.
@@ -42,7 +53,12 @@ func rangeOf(prefix string, options []ScanOption) protocol.Range {
 // to each page.
 func (t *Table[V]) Scan(ctx context.Context, prefix string, options ...ScanOption) iter.Seq2[Entry[V], error] {
 	return func(yield func(Entry[V], error) bool) {
-		for record, err := range t.raw.Scan(ctx, rangeOf(prefix, options)) {
+		keys, err := collectScanOptions(options).Range(prefix)
+		if err != nil {
+			yield(Entry[V]{}, err)
+			return
+		}
+		for record, err := range t.raw.Scan(ctx, keys) {
 			var entry Entry[V]
 			if err == nil {
 				entry, err = t.namedEntry(record)
@@ -66,7 +82,11 @@ func (t *Table[V]) namedEntry(record *protocol.Record) (Entry[V], error) {
 // Keys is like [Table.Scan], but does not fetch the values. Every error ends it.
 func (t *Table[V]) Keys(ctx context.Context, prefix string, options ...ScanOption) iter.Seq2[string, error] {
 	return func(yield func(string, error) bool) {
-		keys := rangeOf(prefix, options)
+		keys, err := collectScanOptions(options).Range(prefix)
+		if err != nil {
+			yield("", err)
+			return
+		}
 		keys.KeysOnly = true
 		for record, err := range t.raw.Scan(ctx, keys) {
 			if err != nil {

@@ -140,14 +140,15 @@ func (v TxnTable[V]) Delete(key string, options ...WriteOption) error {
 	return v.txn.Delete(v.table.raw, key, collectWriteOptions(options))
 }
 
-// Scan returns the entries whose keys start with prefix, in key order. The prefix must contain the whole tag.
-// The result includes the keys that the transaction has written before the loop starts.
+// Scan returns the entries whose keys start with prefix, in key order or with [Reverse] in the opposite order. The
+// prefix must contain the whole tag. The result includes the keys that the transaction has written before the loop
+// starts.
 //
 // The transaction runs again if another write adds, changes or removes a key in the part of the range that was
 // fetched. Use [Limit] to keep that part small. A value that cannot be decoded is reported as by [Table.Scan].
 func (v TxnTable[V]) Scan(prefix string, options ...ScanOption) iter.Seq2[Entry[V], error] {
 	return func(yield func(Entry[V], error) bool) {
-		err := v.txn.Scan(v.table.raw, rangeOf(prefix, options), func(record *protocol.Record) bool {
+		err := v.txn.Scan(v.table.raw, prefix, collectScanOptions(options), func(record *protocol.Record) bool {
 			return yield(v.table.namedEntry(record))
 		})
 		if err != nil {

@@ -148,6 +148,8 @@ func (c *tableGetCmd) Run(e *env) error {
 type tableScanCmd struct {
 	tableClient
 	Prefix   string `help:"Print only the keys with this prefix."`
+	After    string `placeholder:"KEY" help:"Begin after this key, which must have the prefix."`
+	Reverse  bool   `help:"Begin with the greatest key, and go down."`
 	Limit    uint   `placeholder:"N" help:"Stop after N keys. Default: no limit."`
 	KeysOnly bool   `help:"Do not fetch the values."`
 }
@@ -163,6 +165,12 @@ func (c *tableScanCmd) Run(e *env) error {
 	progress := e.startProgress()
 	defer progress.clear()
 	query := url.Values{"prefix": {c.Prefix}}
+	if c.After != "" {
+		query.Set("after", c.After)
+	}
+	if c.Reverse {
+		query.Set("reverse", "true")
+	}
 	if c.KeysOnly {
 		query.Set("keys_only", "true")
 	}

@@ -50,7 +50,7 @@ type Reader interface {
 	// Get returns the value of key, and whether the key exists. The caller owns the value.
 	Get(key []byte) (value []byte, found bool, err error)
 	// NewIterator returns an iterator over the span as it is now. Later changes do not affect the
-	// iterator. The caller must close it.
+	// iterator. The caller must close it. For a scan in reverse, it must be a ReversibleIterator.
 	NewIterator(span Span) (Iterator, error)
 }
 
@@ -70,12 +70,21 @@ type Iterator interface {
 	Close() error
 }
 
+// ReversibleIterator is an Iterator that can also visit keys in descending order.
+type ReversibleIterator interface {
+	Iterator
+	// SeekLT moves to the last key that is less than key, and reports whether there is one.
+	SeekLT(key []byte) bool
+	// Prev moves to the previous key, and reports whether there is one.
+	Prev() bool
+}
+
 // SkippingIterator is an Iterator of a store in which deleted keys cost time until a compaction removes them.
 type SkippingIterator interface {
 	Iterator
-	// SetLimit says that the following moves need no key from limit on. The iterator may then report that there is
-	// none, instead of stepping over deleted or damaged keys to find one. It keeps limit until the next call.
-	// Nil means no limit.
+	// SetLimit says that the following moves need no key from limit on, or below limit if they go backward. The
+	// iterator may then report that there is none, instead of stepping over deleted or damaged keys to find one. It
+	// keeps limit until the next call. Nil means no limit.
 	SetLimit(limit []byte)
 	// WastedSteps returns about how many deleted or overwritten entries the iterator has passed.
 	WastedSteps() int64

@@ -3,6 +3,7 @@ package kv
 import (
 	"bytes"
 	"errors"
+	"fmt"
 	"slices"
 )
 
@@ -21,6 +22,29 @@ func SetLimit(iterator Iterator, limit []byte) {
 	if skipping, ok := iterator.(SkippingIterator); ok {
 		skipping.SetLimit(limit)
 	}
+}
+
+// Walk moves the iterator to each key of a span, in ascending order or in reverse, and calls visit until that returns
+// false. It leaves a bound of the span as the iterator's limit. Errors of the store are left to Iterator.Close.
+func Walk(iterator Iterator, span Span, reverse bool, visit func() bool) error {
+	if !reverse {
+		SetLimit(iterator, span.End)
+		valid := iterator.SeekGE(span.Start)
+		for valid && bytes.Compare(iterator.Key(), span.End) < 0 && visit() {
+			valid = iterator.Next()
+		}
+		return nil
+	}
+	reversible, ok := iterator.(ReversibleIterator)
+	if !ok {
+		return fmt.Errorf("%w: %T cannot move backward", errors.ErrUnsupported, iterator)
+	}
+	SetLimit(iterator, span.Start)
+	valid := reversible.SeekLT(span.End)
+	for valid && bytes.Compare(iterator.Key(), span.Start) >= 0 && visit() {
+		valid = reversible.Prev()
+	}
+	return nil
 }
 
 // DeleteRangeLazily calls LazyWriter.DeleteRangeLazily if the writer has it, and otherwise DeleteRange.

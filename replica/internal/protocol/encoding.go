@@ -9,7 +9,7 @@ import (
 )
 
 // Version is the first byte of every request and response.
-const Version = 6
+const Version = 7
 
 // forClientFlag encodes Request.ForClient in the byte of the operation.
 const forClientFlag = 0x80
@@ -108,9 +108,7 @@ func (r *Request) Decode(b []byte) error {
 		r.After = replog.DecodePosition(&d)
 		r.NoWait = d.Bool()
 	case OpScan, OpChanges:
-		r.Range = Range{
-			Table: d.Text(), Prefix: d.Text(), Start: d.Text(), Limit: d.Int(), KeysOnly: d.Bool(), OfLog: d.Bool(),
-		}
+		r.Range.decode(&d)
 		r.After = replog.DecodePosition(&d)
 		r.NoWait = d.Bool()
 		if r.Op == OpChanges {
@@ -162,9 +160,17 @@ func (r *Range) appendTo(b []byte) []byte {
 	b = wire.AppendBytes(b, r.Table)
 	b = wire.AppendBytes(b, r.Prefix)
 	b = wire.AppendBytes(b, r.Start)
+	b = wire.AppendBool(b, r.Reverse)
 	b = wire.AppendInt(b, r.Limit)
 	b = wire.AppendBool(b, r.KeysOnly)
 	return wire.AppendBool(b, r.OfLog)
+}
+
+func (r *Range) decode(d *wire.Decoder) {
+	*r = Range{
+		Table: d.Text(), Prefix: d.Text(), Start: d.Text(), Reverse: d.Bool(), Limit: d.Int(), KeysOnly: d.Bool(),
+		OfLog: d.Bool(),
+	}
 }
 
 func (w *Write) appendTo(b []byte) []byte {

@@ -147,9 +147,9 @@ func TestEncoding_MatchesTheGoldenFile(t *testing.T) {
 		got = fmt.Appendf(got, "%+v\n%x\n\n", m, m.AppendTo(nil))
 		checkRoundTrip(t, m, reflect.New(reflect.TypeOf(m).Elem()).Interface().(message))
 	}
-	golden.Format(t, "testdata/v6.golden", got)
-	golden.Constants(t, "testdata/v6-constants.golden", "protocol.go", "Op", "Status", "Always", "If")
-	golden.Constants(t, "testdata/v6-log-changes.golden", "log.go", "Log")
+	golden.Format(t, "testdata/v7.golden", got)
+	golden.Constants(t, "testdata/v7-constants.golden", "protocol.go", "Op", "Status", "Always", "If")
+	golden.Constants(t, "testdata/v7-log-changes.golden", "log.go", "Log")
 }
 
 func TestDecode_RejectsDamagedMessages(t *testing.T) {

@@ -93,16 +93,16 @@ func (r *Read) first() Key {
 	return Key{Table: r.Key.Table, Name: max(r.Key.Name, r.Start)}
 }
 
-// rangeHas reports whether a key is in the range r.
-func (r *Read) rangeHas(key Key) bool {
-	inBounds := r.Start <= key.Name && (r.End == "" || key.Name <= r.End)
+// RangeHas reports whether a key is in the range r.
+func (r *Read) RangeHas(key Key) bool {
+	inBounds := r.Start <= key.Name && (r.End == "" || key.Name < r.End)
 	return key.Table == r.Key.Table && inBounds && strings.HasPrefix(key.Name, r.Key.Name)
 }
 
 // rangeCovers reports whether the prefix and the bounds of the range r include those of another read.
 func (r *Read) rangeCovers(other *Read) bool {
 	if !other.IsRange {
-		return r.rangeHas(other.Key)
+		return r.RangeHas(other.Key)
 	}
 	coversPrefix := other.Key.Table == r.Key.Table && strings.HasPrefix(other.Key.Name, r.Key.Name)
 	coversEnd := r.End == "" || (other.End != "" && other.End <= r.End)
@@ -165,5 +165,5 @@ func (s *ClaimSet) hasStartIn(other *ClaimSet) bool {
 			return true
 		}
 	}
-	return slices.ContainsFunc(s.ranges, func(r Read) bool { return r.rangeHas(r.first()) && other.Has(r.first()) })
+	return slices.ContainsFunc(s.ranges, func(r Read) bool { return r.RangeHas(r.first()) && other.Has(r.first()) })
 }

@@ -52,7 +52,7 @@ func TestClaimSet_AgreesWithItsKeys(t *testing.T) {
 		if !r.IsRange {
 			return name == r.Key.Name
 		}
-		return strings.HasPrefix(name, r.Key.Name) && name >= r.Start && (r.End == "" || name <= r.End)
+		return strings.HasPrefix(name, r.Key.Name) && name >= r.Start && (r.End == "" || name < r.End)
 	}
 	rapid.Check(t, func(t *rapid.T) {
 		a, b := reads.Draw(t, "a"), reads.Draw(t, "b")

@@ -67,7 +67,7 @@ const (
 	// OpWrite evaluates Write atomically. The response has the Revision of the written records, or 0 if
 	// no key has changed.
 	OpWrite
-	// OpScan reads one page of Range in key order. The response has Records, More, ReadIndex and
+	// OpScan reads one page of Range, in its order. The response has Records, More, ReadIndex and
 	// Clock. The page reflects exactly the entries up to Position, whose last revision is Revision.
 	// Result is the shortest prefix of Range.Prefix that the role of the connection may read.
 	OpScan
@@ -170,19 +170,6 @@ type Request struct {
 	Through replog.Position
 }
 
-// Range selects the keys of a table that start with Prefix and are not less than Start.
-// If Prefix contains a hash tag, all such keys are in one partition.
-type Range struct {
-	Table, Prefix, Start string
-	// Limit is the maximum number of records in a page. Zero leaves that to the server.
-	Limit int
-	// KeysOnly omits the values.
-	KeysOnly bool
-	// OfLog makes an OpScan ask whether the state machine Table has been used. The page has one empty record if the
-	// partition's log has had a command or a restored snapshot. Only nodes may ask.
-	OfLog bool
-}
-
 // Method names a function that is registered on the nodes, and holds its encoded argument.
 type Method struct {
 	Name     string
@@ -275,7 +262,7 @@ type Fence struct {
 type Read struct {
 	// Key is the key, or the table and prefix of the range.
 	Key Key
-	// IsRange selects the keys that have the prefix and are between Start and End, both inclusive.
+	// IsRange selects the keys that have the prefix and are between Start, inclusive, and End, exclusive.
 	// An empty End means no upper bound.
 	IsRange    bool
 	Start, End string

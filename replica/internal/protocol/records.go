@@ -28,9 +28,6 @@ func (r *Response) OnlyRecord() (*Record, error) {
 	return &r.Records[0], nil
 }
 
-// NextStart returns the Range.Start of the page that follows this page of a scan. The page must not be empty.
-func (r *Response) NextStart() string { return KeyAfter(r.Records[len(r.Records)-1].Name) }
-
 // IsWatch reports whether the operation is a long poll for changes.
 func (op Op) IsWatch() bool { return op == OpWatchKey || op == OpChanges || op == OpWatchQuery }
 

@@ -93,6 +93,9 @@ func (r *Request) Validate() *Error {
 	case OpWatchKey, OpDescribe:
 		return r.requireOneKey()
 	case OpScan, OpChanges:
+		if r.Op == OpChanges && r.Range.Reverse {
+			return invalid("changes have only the order of the log: ask for them without Reverse")
+		}
 		return firstError(
 			Key{Table: r.Range.Table, Name: r.Range.Prefix}.validate(),
 			// The smallest name after a key is one byte longer.

@@ -83,7 +83,7 @@ func GetMany[V any](
 	return values, batch.Err()
 }
 
-// Scan returns the records of a range in key order, as Router.Scan does. It sets the table of the range.
+// Scan returns the records of a range in its order, as Router.Scan does. It sets the table of the range.
 func (t *Table) Scan(ctx context.Context, keys protocol.Range) iter.Seq2[*protocol.Record, error] {
 	keys.Table = t.name
 	return func(yield func(*protocol.Record, error) bool) {

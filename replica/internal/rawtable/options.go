@@ -117,3 +117,27 @@ func (o *WriteOptions) roundFingerprint(kind string, argument []byte) uint64 {
 	}
 	return o.fingerprint(kind, argument)
 }
+
+// ScanOptions are the options of a scan. The zero value selects all records of a prefix, in ascending order.
+type ScanOptions struct {
+	// After, unless it is empty, is the key after which the scan begins, in the order of the scan.
+	After string
+	// Limit and Reverse are as in protocol.Range.
+	Limit   int
+	Reverse bool
+}
+
+// Range returns the range that the options select from a prefix, without a table. The error is ErrInvalid if no scan of
+// the prefix can have returned After, or ErrTooLarge.
+func (o ScanOptions) Range(prefix string) (protocol.Range, error) {
+	keys := protocol.Range{Prefix: prefix, Reverse: o.Reverse, Limit: o.Limit}
+	if o.After == "" {
+		return keys, nil
+	}
+	if !strings.HasPrefix(o.After, prefix) {
+		return keys, fmt.Errorf("%w: the scan is to begin after the key %.100q, which lacks its prefix %.100q: "+
+			"pass the whole last key of the previous page", tableerr.ErrInvalid, o.After, prefix)
+	}
+	keys.Start = keys.StartAfter(o.After)
+	return keys, tableerr.CheckKey(o.After)
+}

@@ -3,9 +3,9 @@ package rawtable
 import (
 	"cmp"
 	"fmt"
+	"maps"
 	"math"
 	"slices"
-	"strings"
 
 	"github.com/skshohagmiah/clusterkit/replica/internal/combiner"
 	"github.com/skshohagmiah/clusterkit/replica/internal/protocol"
@@ -171,37 +171,37 @@ func (txn *Txn) buffer(mutation protocol.Mutation) error {
 	return nil
 }
 
-// Scan passes the records of a range to yield in key order, until yield returns false. It merges the stored records
-// with the attempt's writes, and sets the table of the range.
-func (txn *Txn) Scan(t *Table, keys protocol.Range, yield func(*protocol.Record) bool) error {
-	if err := txn.Check(t, keys.Prefix); err != nil {
+// Scan passes the records that options select from a prefix to yield, until yield returns false. It merges the stored
+// records with the attempt's writes.
+func (txn *Txn) Scan(t *Table, prefix string, options ScanOptions, yield func(*protocol.Record) bool) error {
+	if err := txn.Check(t, prefix); err != nil {
 		return err
+	}
+	keys, err := options.Range(prefix)
+	if err != nil {
+		return txn.fail(err)
 	}
 	keys.Table = t.name
 	if keys.Limit < 0 {
 		return txn.fail(fmt.Errorf("%w: the limit is %d: use a positive number, or 0 for none",
 			tableerr.ErrInvalid, keys.Limit))
 	}
-	var written []string
-	for key := range txn.mutations {
-		if key.Table == keys.Table && strings.HasPrefix(key.Name, keys.Prefix) {
-			written = append(written, key.Name)
-		}
-	}
+	written := slices.Collect(maps.Keys(txn.mutations))
 	remaining := cmp.Or(keys.Limit, math.MaxInt)
-	readSlot := len(txn.write.Reads)
+	scan := txnScan{keys: keys, slot: len(txn.write.Reads)}
 	for pageRecords := router.FirstPageRecords; ; pageRecords = min(4*pageRecords, 1<<16) {
 		keys.Limit = min(pageRecords, remaining)
-		names, end, err := txn.readPage(keys, readSlot)
+		names, next, err := txn.readPage(&scan, keys)
 		if err != nil {
 			return err
 		}
-		for _, name := range written {
-			if name >= keys.Start && (end == "" || name <= end) {
-				names = append(names, name)
+		page := keys.ReadUntil(next)
+		for _, key := range written {
+			if page.RangeHas(key) {
+				names = append(names, key.Name)
 			}
 		}
-		slices.Sort(names)
+		slices.SortFunc(names, keys.Compare)
 		for _, name := range slices.Compact(names) {
 			record := txn.records[protocol.Key{Table: keys.Table, Name: name}]
 			if !record.Exists {
@@ -213,17 +213,24 @@ func (txn *Txn) Scan(t *Table, keys protocol.Range, yield func(*protocol.Record)
 				return nil
 			}
 		}
-		if end == "" || txn.err != nil {
+		if next == "" || txn.err != nil {
 			return txn.err
 		}
-		keys.Start = protocol.KeyAfter(end)
+		keys.Start = next
 	}
 }
 
-// readPage adds a page to txn.records and returns its keys. end is its last key, or "" if it ends the range.
-// All pages of a scan share the read txn.write.Reads[slot], which the first page appends.
-func (txn *Txn) readPage(keys protocol.Range, slot int) (names []string, end string, err error) {
-	isFirst := slot == len(txn.write.Reads)
+// txnScan is what the pages of a scan have in common.
+type txnScan struct {
+	// keys is the range of the whole scan.
+	keys protocol.Range
+	// slot is the index in txn.write.Reads of the read that covers all pages. The first page appends it.
+	slot int
+}
+
+// readPage adds a page to txn.records and returns its keys. next is the result of protocol.Range.NextStart.
+func (txn *Txn) readPage(scan *txnScan, page protocol.Range) (names []string, next string, err error) {
+	isFirst := scan.slot == len(txn.write.Reads)
 	if isFirst {
 		txn.scans++
 		if txn.scans > protocol.MaxPrefixReads {
@@ -234,25 +241,22 @@ func (txn *Txn) readPage(keys protocol.Range, slot int) (names []string, end str
 			return nil, "", err
 		}
 	}
-	read := protocol.Read{Key: protocol.Key{Table: keys.Table, Name: keys.Prefix}, IsRange: true, Start: keys.Start}
-	if !isFirst {
-		read = txn.write.Reads[slot]
-	}
-	response, err := txn.fetchPage(keys, read)
+	response, err := txn.fetchPage(scan, page)
 	if err != nil {
 		return nil, "", err
 	}
 	if isFirst {
-		read.Index = response.ReadIndex
-		txn.write.Reads = append(txn.write.Reads, read)
+		txn.write.Reads = append(txn.write.Reads, protocol.Read{Index: response.ReadIndex})
 	}
-	end = pageEnd(response)
-	txn.write.Reads[slot].End = end
+	next = page.NextStart(response)
+	read := scan.keys.ReadUntil(next)
+	read.Index = txn.write.Reads[scan.slot].Index
+	txn.write.Reads[scan.slot] = read
 	for _, record := range response.Records {
-		if err := txn.remember(protocol.Key{Table: keys.Table, Name: record.Name}, record); err != nil {
+		if err := txn.remember(protocol.Key{Table: page.Table, Name: record.Name}, record); err != nil {
 			return nil, "", err
 		}
 		names = append(names, record.Name)
 	}
-	return names, end, nil
+	return names, next, nil
 }

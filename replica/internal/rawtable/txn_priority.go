@@ -78,29 +78,20 @@ func (txn *Txn) claimKeys(keys []protocol.Key) error {
 	return txn.sendPriority(protocol.Priority{Claims: added})
 }
 
-// fetchPage reads a page of the scan that began with the read scan. The end of a page is unknown in advance. If the
-// page exceeds the claims of an attempt with priority, fetchPage claims the rest of the prefix and reads it again.
-func (txn *Txn) fetchPage(keys protocol.Range, scan protocol.Read) (*protocol.Response, error) {
-	response, err := txn.send(&protocol.Request{Op: protocol.OpScan, Range: keys})
+// fetchPage reads a page of a scan. The end of a page is unknown in advance. If the page exceeds the claims of an
+// attempt with priority, fetchPage claims the rest of the prefix and reads it again.
+func (txn *Txn) fetchPage(scan *txnScan, page protocol.Range) (*protocol.Response, error) {
+	response, err := txn.send(&protocol.Request{Op: protocol.OpScan, Range: page})
 	if err != nil || txn.write.LockID == 0 {
 		return response, err
 	}
-	scan.End = pageEnd(response)
-	if _, covered := txn.claims.Covers(scan); covered {
+	if _, covered := txn.claims.Covers(scan.keys.ReadUntil(page.NextStart(response))); covered {
 		return response, nil
 	}
-	scan.End = ""
-	txn.claims.Add(scan, 0)
-	if err := txn.sendPriority(protocol.Priority{Claims: []protocol.Read{scan}}); err != nil {
+	claim := scan.keys.ReadUntil("")
+	txn.claims.Add(claim, 0)
+	if err := txn.sendPriority(protocol.Priority{Claims: []protocol.Read{claim}}); err != nil {
 		return nil, err
 	}
-	return txn.send(&protocol.Request{Op: protocol.OpScan, Range: keys})
-}
-
-// pageEnd returns the last key of a page, or "" if the page ends its range.
-func pageEnd(page *protocol.Response) string {
-	if !page.More || len(page.Records) == 0 {
-		return ""
-	}
-	return page.Records[len(page.Records)-1].Name
+	return txn.send(&protocol.Request{Op: protocol.OpScan, Range: page})
 }

@@ -158,9 +158,7 @@ func (f *follower) scan(reason callReason, revisions revisionRange) {
 			return
 		}
 		more = page.More
-		if more {
-			request.Range.Start = page.NextStart()
-		}
+		request.Range.Start = request.Range.NextStart(&page)
 		f.reconciler.enqueue(f.term, reason, slices.DeleteFunc(page.Records, revisions.excludes))
 	}
 }

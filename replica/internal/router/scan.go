@@ -29,7 +29,7 @@ const (
 	scanStreamBytes = 128
 )
 
-// Scan returns the records of a range in key order. The limit of the range applies to the whole scan, and the
+// Scan returns the records of a range in its order. The limit of the range applies to the whole scan, and the
 // timeout to each page. An error ends the sequence. The caller must not modify the records.
 func (r *Router) Scan(
 	ctx context.Context, keys protocol.Range, timeout time.Duration,
@@ -79,7 +79,7 @@ type scanner struct {
 // scanPage is a part of the keys of one partition.
 type scanPage struct {
 	records []protocol.Record
-	// more means that the partition may have further keys. They are not less than start.
+	// more means that the partition may have further keys. start is the protocol.Range.Start for them.
 	more  bool
 	start string
 	// limit is the number of records to request next.
@@ -99,24 +99,36 @@ type scanStream struct {
 	next chan scanPage
 }
 
-// lowerBound returns a key that no remaining key of the stream is less than.
-func (s *scanStream) lowerBound() string {
+// bound returns a key that no remaining key of the stream precedes in the scan. It reports false if there is none,
+// because the stream is at the beginning of the range, or has ended.
+func (s *scanStream) bound() (key string, ok bool) {
 	if len(s.records) > 0 {
-		return s.records[0].Name
+		return s.records[0].Name, true
 	}
-	return s.start
+	return s.start, s.start != ""
 }
 
-type streamHeap []*scanStream
+// streamHeap orders streams by their bounds. Those without a bound come first.
+type streamHeap struct {
+	streams []*scanStream
+	keys    *protocol.Range
+}
 
-func (h streamHeap) Len() int           { return len(h) }
-func (h streamHeap) Less(i, j int) bool { return h[i].lowerBound() < h[j].lowerBound() }
-func (h streamHeap) Swap(i, j int)      { h[i], h[j] = h[j], h[i] }
-func (h *streamHeap) Push(s any)        { *h = append(*h, s.(*scanStream)) }
+func (h *streamHeap) Len() int      { return len(h.streams) }
+func (h *streamHeap) Swap(i, j int) { h.streams[i], h.streams[j] = h.streams[j], h.streams[i] }
+func (h *streamHeap) Push(s any)    { h.streams = append(h.streams, s.(*scanStream)) }
+
+func (h *streamHeap) first() *scanStream { return h.streams[0] }
+
+func (h *streamHeap) Less(i, j int) bool {
+	a, hasA := h.streams[i].bound()
+	b, hasB := h.streams[j].bound()
+	return hasB && (!hasA || h.keys.Compare(a, b) < 0)
+}
 
 func (h *streamHeap) Pop() any {
-	last := (*h)[len(*h)-1]
-	*h = (*h)[:len(*h)-1]
+	last := h.streams[h.Len()-1]
+	h.streams = h.streams[:h.Len()-1]
 	return last
 }
 
@@ -132,17 +144,17 @@ func (s *scanner) merge(ctx context.Context, yield func(*protocol.Record, error)
 		return err
 	}
 	defer close(s.fetches)
-	for range min(len(streams), policy.PrefetchLimit(ctx, maxPagesInFlight)) {
+	for range min(streams.Len(), policy.PrefetchLimit(ctx, maxPagesInFlight)) {
 		fetchers.Go(s.runFetches)
 	}
-	for len(streams) > 0 && s.remaining > 0 {
+	for streams.Len() > 0 && s.remaining > 0 {
 		if ctx.Err() != nil {
 			return tableerr.Outcome(false, tableerr.Cause(ctx))
 		}
-		stream := streams[0]
+		stream := streams.first()
 		switch {
 		case len(stream.records) > 0:
-			if stream.more && s.remaining/len(streams) > len(stream.records) {
+			if stream.more && s.remaining/streams.Len() > len(stream.records) {
 				s.requestPage(ctx, stream)
 			}
 			s.last = &stream.records[0]
@@ -166,10 +178,10 @@ func (s *scanner) merge(ctx context.Context, yield func(*protocol.Record, error)
 				return err
 			}
 		default:
-			heap.Pop(&streams)
+			heap.Pop(streams)
 			continue
 		}
-		heap.Fix(&streams, 0)
+		heap.Fix(streams, 0)
 	}
 	return nil
 }
@@ -186,7 +198,7 @@ func (s *scanner) requireSameTable(restoredAt uint64) error {
 }
 
 // openStreams requests the first page of each partition.
-func (s *scanner) openStreams(ctx context.Context) (streamHeap, error) {
+func (s *scanner) openStreams(ctx context.Context) (*streamHeap, error) {
 	routesCtx, cancel := context.WithTimeout(ctx, s.timeout)
 	defer cancel()
 	routes, err := s.router.Routes(routesCtx)
@@ -203,16 +215,16 @@ func (s *scanner) openStreams(ctx context.Context) (streamHeap, error) {
 	s.fetches = make(chan func(), len(shards))
 	first := scanPage{more: true, start: s.keys.Start, limit: firstPageLimit(s.remaining, len(shards))}
 	if s.last != nil {
-		first.start = protocol.KeyAfter(s.last.Name)
+		first.start = s.keys.StartAfter(s.last.Name)
 	}
-	streams := make(streamHeap, len(shards))
+	streams := make([]*scanStream, len(shards))
 	for i, target := range shards {
 		streams[i] = &scanStream{target: target, scanPage: first}
 	}
 	for _, stream := range streams {
 		s.requestPage(ctx, stream)
 	}
-	return streams, nil
+	return &streamHeap{streams: streams, keys: &s.keys}, nil
 }
 
 // firstPageLimit returns how many records to request from one of several partitions, if the caller wants a number of
@@ -263,13 +275,13 @@ func (s *scanner) fetch(ctx context.Context, target Shard, keys protocol.Range, 
 		return scanPage{err: err}
 	}
 	s.catalog.Observe(response.TopologyVersion)
-	page := s.cutPage(&response, keys.Start, awaited)
+	page := s.cutPage(&response, &keys, awaited)
 	page.restoredAt = response.RestoredAt
 	return page
 }
 
-// cutPage returns the part of a response that fetch keeps. start is the start of the requested range.
-func (s *scanner) cutPage(response *protocol.Response, start string, awaited bool) scanPage {
+// cutPage returns the part of a response that fetch keeps. keys is the requested range.
+func (s *scanner) cutPage(response *protocol.Response, keys *protocol.Range, awaited bool) scanPage {
 	records := response.Records
 	if len(records) == 0 {
 		return scanPage{}
@@ -277,7 +289,7 @@ func (s *scanner) cutPage(response *protocol.Response, start string, awaited boo
 	size := 0
 	for i := range records {
 		size += records[i].Size()
-		if size <= s.share || (awaited && records[i].Name == start) {
+		if size <= s.share || (awaited && keys.StartAt(records[i].Name) == keys.Start) {
 			continue
 		}
 		// The values share the buffer of the response, so only a copy releases the memory.
@@ -285,13 +297,13 @@ func (s *scanner) cutPage(response *protocol.Response, start string, awaited boo
 		for j := range kept {
 			kept[j].Value = bytes.Clone(kept[j].Value)
 		}
-		return scanPage{records: kept, more: true, start: records[i].Name, limit: max(i, 1)}
+		return scanPage{records: kept, more: true, start: keys.StartAt(records[i].Name), limit: max(i, 1)}
 	}
 	fitting := s.share / (size / len(records))
 	return scanPage{
 		records: records,
 		more:    response.More,
-		start:   response.NextStart(),
+		start:   keys.NextStart(response),
 		limit:   max(min(4*len(records), fitting-fitting/8), 1),
 	}
 }

@@ -141,14 +141,33 @@ type iterator struct {
 	err        error
 }
 
-var _ kv.SkippingIterator = (*iterator)(nil)
+var (
+	_ kv.SkippingIterator   = (*iterator)(nil)
+	_ kv.ReversibleIterator = (*iterator)(nil)
+)
+
+// direction is the way in which a step of an iterator goes.
+type direction bool
+
+const (
+	forward  direction = false
+	backward direction = true
+)
 
 func (it *iterator) SeekGE(key []byte) bool {
-	return it.move(key, func() bool { return it.iter.SeekGEWithLimit(key, it.limit) == pebble.IterValid })
+	return it.move(key, forward, func() bool { return it.iter.SeekGEWithLimit(key, it.limit) == pebble.IterValid })
 }
 
 func (it *iterator) Next() bool {
-	return it.move(it.key, func() bool { return it.iter.NextWithLimit(it.limit) == pebble.IterValid })
+	return it.move(it.key, forward, func() bool { return it.iter.NextWithLimit(it.limit) == pebble.IterValid })
+}
+
+func (it *iterator) SeekLT(key []byte) bool {
+	return it.move(key, backward, func() bool { return it.iter.SeekLTWithLimit(key, it.limit) == pebble.IterValid })
+}
+
+func (it *iterator) Prev() bool {
+	return it.move(it.key, backward, func() bool { return it.iter.PrevWithLimit(it.limit) == pebble.IterValid })
 }
 
 // SetLimit implements kv.SkippingIterator.
@@ -167,7 +186,7 @@ func (it *iterator) Scan(span kv.Span, visit salvage.Visitor) error {
 		it.iter.SetBounds(span.Start, span.End)
 		return it.iter.First()
 	}
-	for valid := it.move(span.Start, seek); valid; valid = it.Next() {
+	for valid := it.move(span.Start, forward, seek); valid; valid = it.Next() {
 		if err := visit(it.key, it.value); err != nil {
 			return err
 		}
@@ -176,7 +195,7 @@ func (it *iterator) Scan(span kv.Span, visit salvage.Visitor) error {
 }
 
 // move runs a step that starts at the key from.
-func (it *iterator) move(from []byte, step func() bool) bool {
+func (it *iterator) move(from []byte, d direction, step func() bool) bool {
 	if it.err != nil || it.iter == nil {
 		return false
 	}
@@ -188,7 +207,7 @@ func (it *iterator) move(from []byte, step func() bool) bool {
 	it.moves++
 	valid := step()
 	if it.iter.Error() != nil || !it.damage.IsEmpty() {
-		it.err = it.checkStep(from, valid)
+		it.err = it.checkStep(from, d, valid)
 	}
 	if !valid || it.err != nil {
 		return false
@@ -202,17 +221,40 @@ func (it *iterator) move(from []byte, step func() bool) bool {
 }
 
 // checkStep returns an error if the latest step has failed or has passed over damage.
-func (it *iterator) checkStep(from []byte, valid bool) error {
+func (it *iterator) checkStep(from []byte, d direction, valid bool) error {
+	passed := it.passedForward
+	if d == backward {
+		passed = it.passedBackward
+	}
+	if err := it.iter.Error(); err != nil {
+		return it.db.damage.Diagnose(err, passed(from, valid))
+	}
+	return it.damage.Check(passed(from, valid))
+}
+
+// passedForward returns the keys that the latest step may have passed, if it went forward.
+func (it *iterator) passedForward(from []byte, valid bool) kv.Span {
 	passed := kv.Span{Start: bytes.Clone(kv.MaxKey(from, it.span.Start)), End: it.span.End}
 	if valid {
 		passed.End = kv.Successor(it.iter.Key())
 	} else if it.limit != nil && it.iter.Error() == nil {
 		passed.End = it.limit
 	}
-	if err := it.iter.Error(); err != nil {
-		return it.db.damage.Diagnose(err, passed)
+	return passed
+}
+
+// passedBackward returns the keys that the latest step may have passed, if it went backward.
+func (it *iterator) passedBackward(from []byte, valid bool) kv.Span {
+	passed := kv.Span{Start: it.span.Start, End: bytes.Clone(from)}
+	switch {
+	case it.iter.Error() != nil:
+		passed.End = kv.Successor(from) // A seek reads the block that would have from, even if it starts there.
+	case valid:
+		passed.Start = bytes.Clone(it.iter.Key())
+	case it.limit != nil:
+		passed.Start = it.limit
 	}
-	return it.damage.Check(passed)
+	return passed.Intersect(it.span)
 }
 
 func (it *iterator) Close() error {

@@ -68,19 +68,20 @@ func checkCopy(from, to *topology.Table) error {
 func readCopyPage(
 	ctx context.Context, table *rawtable.Table, query url.Values,
 ) (records []protocol.Record, cursor string, _ error) {
-	limit, start, err := parsePage(query, maxListEntries, maxListEntries)
+	keys, err := parsePage(query, maxListEntries, maxListEntries)
 	if err != nil {
 		return nil, "", err
 	}
+	limit := keys.Limit
+	keys.Limit++ // One more record shows whether there is another page.
 	size := 0
-	keys := protocol.Range{Prefix: query.Get("prefix"), Start: start, Limit: limit + 1}
 	for record, err := range table.Scan(ctx, keys) {
 		if err != nil {
 			return nil, "", err
 		}
 		size += len(record.Name) + len(record.Value)
 		if len(records) == limit || size > maxListBytes { // One record is always smaller than that.
-			return records, pageCursor(records[len(records)-1].Name), nil
+			return records, pageCursor(&keys, records[len(records)-1].Name), nil
 		}
 		kept := *record
 		kept.Value = bytes.Clone(record.Value) // It would keep the whole response of its partition in memory.

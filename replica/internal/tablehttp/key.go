@@ -105,7 +105,7 @@ func checkParameters(query url.Values, known ...string) error {
 			return fmt.Errorf("%w: the parameter %q is unknown or repeated: this request accepts %q",
 				tableerr.ErrInvalid, name, known)
 		}
-		if slices.Contains([]string{"all", "entry", "keys_only", "watch"}, name) && values[0] != "true" {
+		if slices.Contains([]string{"all", "entry", "keys_only", "reverse", "watch"}, name) && values[0] != "true" {
 			return fmt.Errorf("%w: the parameter %s is %q: use true, or omit it", tableerr.ErrInvalid, name, values[0])
 		}
 	}

@@ -11,6 +11,7 @@ import (
 	"net/http"
 	"net/url"
 	"strconv"
+	"strings"
 	"sync"
 	"time"
 	"unicode/utf8"
@@ -18,6 +19,7 @@ import (
 	"github.com/skshohagmiah/clusterkit/internal/codec"
 	"github.com/skshohagmiah/clusterkit/replica/internal/policy"
 	"github.com/skshohagmiah/clusterkit/replica/internal/protocol"
+	"github.com/skshohagmiah/clusterkit/replica/internal/rawtable"
 	"github.com/skshohagmiah/clusterkit/replica/internal/tableerr"
 	"github.com/skshohagmiah/clusterkit/replica/internal/watch"
 )
@@ -91,39 +93,68 @@ func (t *Table) servePrefix(w http.ResponseWriter, r *http.Request, query url.Va
 	return t.serveList(w, r, query)
 }
 
-// parsePage returns the limit of a request, and the first key that its cursor allows.
-func parsePage(query url.Values, defaultLimit, maxLimit int) (limit int, start string, err error) {
-	limit = defaultLimit
+// parsePage returns the range of the page that a request selects. The caller has refused the parameters that it does
+// not support.
+func parsePage(query url.Values, defaultLimit, maxLimit int) (protocol.Range, error) {
+	options := rawtable.ScanOptions{After: query.Get("after"), Limit: defaultLimit, Reverse: query.Has("reverse")}
 	if text := query.Get("limit"); text != "" {
-		limit, err = strconv.Atoi(text)
+		limit, err := strconv.Atoi(text)
 		if err != nil || limit < 1 || limit > maxLimit {
-			return 0, "", fmt.Errorf("%w: the limit is %q: use 1 to %d", tableerr.ErrInvalid, text, maxLimit)
+			return protocol.Range{}, fmt.Errorf("%w: the limit is %q: use 1 to %d", tableerr.ErrInvalid, text, maxLimit)
 		}
+		options.Limit = limit
 	}
-	key, err := base64.RawURLEncoding.DecodeString(query.Get("cursor"))
-	if err != nil {
-		return 0, "", fmt.Errorf("%w: the cursor is malformed: use that of the previous page", tableerr.ErrInvalid)
+	keys, err := options.Range(query.Get("prefix"))
+	if cursor := query.Get("cursor"); cursor != "" && err == nil {
+		keys.Start, err = parseCursor(&keys, cursor)
 	}
-	return limit, string(key), nil
+	return keys, err
 }
 
-// pageCursor returns the cursor of the page that follows lastKey.
-func pageCursor(lastKey string) string {
-	return base64.RawURLEncoding.EncodeToString([]byte(protocol.KeyAfter(lastKey)))
+// The cursor of a page is the last key of the previous page, followed by one of these bytes.
+const (
+	forwardCursor = "\x00"
+	reverseCursor = "\x01"
+)
+
+func cursorSuffix(keys *protocol.Range) string {
+	if keys.Reverse {
+		return reverseCursor
+	}
+	return forwardCursor
+}
+
+// pageCursor returns the cursor of the page of a range that follows lastKey.
+func pageCursor(keys *protocol.Range, lastKey string) string {
+	return base64.RawURLEncoding.EncodeToString([]byte(lastKey + cursorSuffix(keys)))
+}
+
+// parseCursor returns the start of the page that has a cursor. It refuses a cursor from another range, which would
+// repeat or skip keys.
+func parseCursor(keys *protocol.Range, cursor string) (start string, err error) {
+	decoded, err := base64.RawURLEncoding.DecodeString(cursor)
+	if err != nil {
+		return "", fmt.Errorf("%w: the cursor is malformed: use that of the previous page", tableerr.ErrInvalid)
+	}
+	lastKey, hasDirection := strings.CutSuffix(string(decoded), cursorSuffix(keys))
+	if !hasDirection || !strings.HasPrefix(lastKey, keys.Prefix) {
+		return "", fmt.Errorf("%w: the cursor is not for this prefix and order: "+
+			"use that of the previous page, and keep its prefix and reverse", tableerr.ErrInvalid)
+	}
+	return keys.StartAfter(lastKey), nil
 }
 
 func (t *Table) serveList(w http.ResponseWriter, r *http.Request, query url.Values) error {
-	if err := checkParameters(query, "prefix", "limit", "cursor", "keys_only"); err != nil {
+	if err := checkParameters(query, "prefix", "after", "reverse", "limit", "cursor", "keys_only"); err != nil {
 		return err
 	}
-	limit, start, err := parsePage(query, defaultListEntries, maxListEntries)
+	keys, err := parsePage(query, defaultListEntries, maxListEntries)
 	if err != nil {
 		return err
 	}
-	// One more record shows whether there is another page, and where it starts.
-	keys := protocol.Range{
-		Prefix: query.Get("prefix"), Start: start, Limit: limit + 1, KeysOnly: query.Has("keys_only"),
-	}
+	limit := keys.Limit
+	keys.Limit++ // One more record shows whether there is another page.
+	keys.KeysOnly = query.Has("keys_only")
 	page := struct {
 		Entries []json.RawMessage `json:"entries"`
 		Cursor  string            `json:"cursor,omitempty"`
@@ -135,7 +166,7 @@ func (t *Table) serveList(w http.ResponseWriter, r *http.Request, query url.Valu
 			return err
 		}
 		if len(page.Entries) == limit || size >= maxListBytes {
-			page.Cursor = pageCursor(lastKey)
+			page.Cursor = pageCursor(&keys, lastKey)
 			break
 		}
 		document, err := json.Marshal(t.entryToJSON(r.Context(), record, !keys.KeysOnly))
@@ -167,18 +198,17 @@ func (t *Table) serveDeletePrefix(w http.ResponseWriter, r *http.Request, query 
 		return fmt.Errorf("%w: deleting a prefix is not atomic: remove If-Match, If-None-Match and Idempotency-Key",
 			tableerr.ErrInvalid)
 	}
-	limit, start, err := parsePage(query, 0, maxDeleteKeys)
+	page, err := parsePage(query, 0, maxDeleteKeys)
 	if err != nil {
 		return err
 	}
-	page := protocol.Range{Prefix: query.Get("prefix"), Start: start, Limit: limit}
 	deleted, lastKey, err := t.raw.DeleteRange(r.Context(), page)
 	if err != nil {
 		return err
 	}
 	result := map[string]any{"deleted": deleted}
-	if limit > 0 && deleted == limit {
-		result["cursor"] = pageCursor(lastKey)
+	if page.Limit > 0 && deleted == page.Limit {
+		result["cursor"] = pageCursor(&page, lastKey)
 	}
 	return writeJSON(w, http.StatusOK, result)
 }

@@ -159,8 +159,8 @@ func (p *partition) cacheRange(s *scanLookup) {
 	maxBytes := p.evaluator.node.Config().MaxBatchBytes()
 	missed, ok := p.recentEntries(s.state.Index, p.Applied().Index, maxBytes)
 	isAhead := p.mayHaveChanged(p.Applied().Index, s.state.Index, maxBytes, s.names.Contains)
-	if ok && !isAhead && s.names.Start < s.names.End {
-		p.rows.PutRange(s.names, s.records, s.keysOnly)
+	if ok && !isAhead && !s.names.IsEmpty() {
+		p.rows.PutRange(s.names, s.ascendingRecords(), s.keysOnly)
 		p.applyToCache(missed)
 	}
 }
@@ -251,34 +251,37 @@ func (e *Evaluator) completeFromCache(op *Operation) bool {
 }
 
 // readCachedPage fills a scan from the cache, and reports whether the cache had the whole page. In any case it
-// removes the names from the start of the scan that are known to be absent.
+// removes the names from the beginning of the scan that are known to be absent.
 func (p *partition) readCachedPage(rows *rowcache.Set, s *scanLookup) bool {
-	r, emptyUntil := rows.FirstRecord(s.names)
-	s.skipped = rowcache.NameRange{Start: s.names.Start, End: emptyUntil}
-	s.names.Start = emptyUntil
+	s.skipped, s.names = rows.Scan(s.names, s.reverse, func(*rowcache.Row) bool { return false })
 	if p.mayHaveRevealedBatch {
 		return false
 	}
 	records := make([]rowcache.NamedRecord, 0, min(s.limit, shortPageRecords))
 	size := 0
-	for r != nil && len(records) < s.limit && size < maxPageBytes {
+	more, lacksValue := false, false
+	_, rest := rows.Scan(s.names, s.reverse, func(r *rowcache.Row) bool {
+		more = len(records) == s.limit || size >= maxPageBytes
+		lacksValue = r.ValueOmitted && !s.keysOnly
+		if more || lacksValue {
+			return false
+		}
 		next := rowcache.NamedRecord{Name: r.Name, Record: r.Record}
 		if s.keysOnly {
 			next.Value = nil
 		}
-		if r.ValueOmitted && !s.keysOnly {
-			return false
-		}
 		records = append(records, next)
 		size += next.Size()
-		r, emptyUntil = rows.FirstRecord(rowcache.NameRange{Start: r.End, End: s.names.End})
-	}
-	if r == nil && emptyUntil < s.names.End {
-		s.prefetchEnd = rows.EndOfUnknown(rowcache.NameRange{Start: emptyUntil, End: s.names.End})
+		return true
+	})
+	if !more && !rest.IsEmpty() {
+		if !lacksValue {
+			s.prefetch, _ = s.names.Divide(rows.EndOfUnknown(rest, s.reverse), s.reverse)
+		}
 		return false
 	}
 	s.state = *p.Applied()
 	s.records = records
-	s.more = r != nil
+	s.more = more
 	return true
 }

@@ -2,8 +2,10 @@ package tablestate
 
 import (
 	"bytes"
+	"cmp"
 	"container/heap"
 	"math"
+	"slices"
 
 	"github.com/skshohagmiah/clusterkit/replica/internal/format"
 	"github.com/skshohagmiah/clusterkit/replica/internal/kv"
@@ -30,8 +32,11 @@ func namesOf(r protocol.Range) rowcache.NameRange {
 		last = last[:len(last)-1]
 	}
 	last[len(last)-1]++
-	end := string(last)
-	return rowcache.NameRange{Start: min(format.QualifiedName(r.Table, max(r.Prefix, r.Start)), end), End: end}
+	names := rowcache.NameRange{Start: format.QualifiedName(r.Table, r.Prefix), End: string(last)}
+	if r.Start != "" {
+		_, names = names.Divide(format.QualifiedName(r.Table, r.Start), r.Reverse)
+	}
+	return names
 }
 
 func (e *Evaluator) startScan(op *Operation) {
@@ -66,16 +71,15 @@ func (e *Evaluator) startScan(op *Operation) {
 	s.span = e.node.Layout().Span(p.Index())
 	s.stateKey = e.node.Layout().StateKey(p.Index())
 	if s.limit > shortPageRecords || !e.cache.HasRoom() {
-		s.prefetchEnd = ""
+		s.prefetch = rowcache.NameRange{}
 	}
 	p.startLookup(&lookup{op: op, scan: s, rows: rows})
 }
 
 func (e *Evaluator) finishScan(op *Operation, l *lookup) {
 	s := l.scan
-	hasSkipped := s.skipped.Start < s.skipped.End
 	maxBytes := e.node.Config().MaxBatchBytes()
-	if hasSkipped && op.partition.mayHaveChanged(l.index, s.state.Index, maxBytes, s.skipped.Contains) {
+	if !s.skipped.IsEmpty() && op.partition.mayHaveChanged(l.index, s.state.Index, maxBytes, s.skipped.Contains) {
 		// Storage has the change, so the cache has it too after a short wait.
 		op.scanRestarts++
 		e.await(op, operationRetrying, s.state.Index)
@@ -120,24 +124,27 @@ func (e *Evaluator) completeScan(op *Operation, s *scanLookup) {
 
 // scanLookup reads one page of a range. Each bucket is sorted, so it merges the buckets.
 type scanLookup struct {
-	// names is the range to read. If more records follow, run lowers its end to the first of them.
+	// names is the range to read. If more records follow, run shortens it to exclude them.
 	names rowcache.NameRange
+	// reverse means that the scan goes from the end of names to their start. Words such as "first" and "next" refer to
+	// the order of the scan.
+	reverse bool
 	// skipped precedes names. It had no records when the lookup started.
 	skipped rowcache.NameRange
 	// limit is the size of the page. The lookup tries to read one more record, from which the cache learns that the
 	// range continues.
 	limit int
-	// prefetchEnd, if set, is the name up to which the scan prefetches records for the cache. They cost little once
-	// the scan has done its seeks.
-	prefetchEnd               string
+	// prefetch is the first part of names, whose records the scan prefetches for the cache. They cost little once the
+	// scan has done its seeks.
+	prefetch                  rowcache.NameRange
 	keysOnly                  bool
 	span                      kv.Span
 	stateKey                  []byte
 	firstOrdinal, lastOrdinal int
 	// log is nil unless the scan has protocol.Range.OfLog.
 	log *format.CommandLog
-	// seekKey and endKey are buffers of refill.
-	seekKey, endKey []byte
+	// bucketSpan is a buffer of refill.
+	bucketSpan kv.Span
 
 	state   format.AppliedState
 	records []rowcache.NamedRecord
@@ -147,7 +154,7 @@ type scanLookup struct {
 }
 
 func newScanLookup(r protocol.Range) *scanLookup {
-	s := &scanLookup{names: namesOf(r), limit: r.Limit, keysOnly: r.KeysOnly}
+	s := &scanLookup{names: namesOf(r), reverse: r.Reverse, limit: r.Limit, keysOnly: r.KeysOnly}
 	if s.limit <= 0 || s.limit > maxPageRecords {
 		s.limit = maxPageRecords
 	}
@@ -164,11 +171,22 @@ func (s *scanLookup) cutToPage() {
 	}
 }
 
+// ascendingRecords returns the records in the order of their names.
+func (s *scanLookup) ascendingRecords() []rowcache.NamedRecord {
+	if !s.reverse {
+		return s.records
+	}
+	records := slices.Clone(s.records)
+	slices.Reverse(records)
+	return records
+}
+
 // bucketCursor holds the next records of one bucket. All buckets share one iterator, so each reads ahead.
 type bucketCursor struct {
 	ordinal  int
 	buffered []rowcache.NamedRecord
-	// resume is the name of the first record that is not buffered, or "" if there is none.
+	// resume is the name of the first record that is not buffered, or "" if there is none. It is also "" before the
+	// first refill.
 	resume string
 	// readAhead is the number of records to buffer next. It doubles with each refill.
 	readAhead int
@@ -183,16 +201,25 @@ func (c *bucketCursor) nextName() string {
 }
 
 // cursorHeap orders non-empty cursors by their first name.
-type cursorHeap []*bucketCursor
+type cursorHeap struct {
+	cursors []*bucketCursor
+	reverse bool
+}
 
-func (h cursorHeap) Len() int           { return len(h) }
-func (h cursorHeap) Less(i, j int) bool { return h[i].nextName() < h[j].nextName() }
-func (h cursorHeap) Swap(i, j int)      { h[i], h[j] = h[j], h[i] }
-func (h *cursorHeap) Push(c any)        { *h = append(*h, c.(*bucketCursor)) }
+func (h *cursorHeap) Len() int      { return len(h.cursors) }
+func (h *cursorHeap) Swap(i, j int) { h.cursors[i], h.cursors[j] = h.cursors[j], h.cursors[i] }
+func (h *cursorHeap) Push(c any)    { h.cursors = append(h.cursors, c.(*bucketCursor)) }
+
+func (h *cursorHeap) Less(i, j int) bool {
+	if h.reverse {
+		i, j = j, i
+	}
+	return h.cursors[i].nextName() < h.cursors[j].nextName()
+}
 
 func (h *cursorHeap) Pop() any {
-	last := (*h)[len(*h)-1]
-	*h = (*h)[:len(*h)-1]
+	last := h.cursors[h.Len()-1]
+	h.cursors = h.cursors[:h.Len()-1]
 	return last
 }
 
@@ -211,15 +238,15 @@ func (s *scanLookup) run(iterator kv.Iterator) (err error) {
 		}
 		return err
 	}
-	cursors := make(cursorHeap, 0, s.buckets())
+	cursors := &cursorHeap{cursors: make([]*bucketCursor, 0, s.buckets()), reverse: s.reverse}
 	// Pebble would mistake ascending seeks for a sequential read, and read ahead after each of them.
 	for ordinal := s.lastOrdinal; ordinal >= s.firstOrdinal; ordinal-- {
-		c := &bucketCursor{ordinal: ordinal, resume: s.names.Start, readAhead: s.limit/s.buckets() + 1}
+		c := &bucketCursor{ordinal: ordinal, readAhead: s.limit/s.buckets() + 1}
 		if err := s.refill(iterator, c, false); err != nil {
 			return err
 		}
 		if c.nextName() != "" {
-			heap.Push(&cursors, c)
+			heap.Push(cursors, c)
 		}
 	}
 	err = s.merge(iterator, cursors)
@@ -229,10 +256,10 @@ func (s *scanLookup) run(iterator kv.Iterator) (err error) {
 	return err
 }
 
-func (s *scanLookup) merge(iterator kv.Iterator, cursors cursorHeap) error {
+func (s *scanLookup) merge(iterator kv.Iterator, h *cursorHeap) error {
 	size := 0
-	for len(cursors) > 0 && size < maxPageBytes {
-		c := cursors[0]
+	for h.Len() > 0 && size < maxPageBytes {
+		c := h.cursors[0]
 		if len(c.buffered) == 0 {
 			if len(s.records) > s.limit {
 				break // A prefetch is not worth another seek.
@@ -245,14 +272,14 @@ func (s *scanLookup) merge(iterator kv.Iterator, cursors cursorHeap) error {
 		size += c.buffered[0].Size()
 		c.buffered = c.buffered[1:]
 		if c.nextName() == "" {
-			heap.Pop(&cursors)
+			heap.Pop(h)
 		} else {
-			heap.Fix(&cursors, 0)
+			heap.Fix(h, 0)
 		}
 	}
-	s.more = len(cursors) > 0
+	s.more = h.Len() > 0
 	if s.more {
-		s.names.End = cursors[0].nextName()
+		s.names, _ = s.names.Cut(h.cursors[0].nextName(), s.reverse)
 	}
 	return nil
 }
@@ -262,32 +289,35 @@ func (s *scanLookup) merge(iterator kv.Iterator, cursors cursorHeap) error {
 func (s *scanLookup) refill(iterator kv.Iterator, c *bucketCursor, needsFirst bool) error {
 	count := min(c.readAhead, s.limit+1-len(s.records))
 	c.readAhead = 2 * count
-	s.seekKey = append(format.AppendKeyPrefix(s.seekKey[:0], c.ordinal, format.KindData), c.resume...)
-	s.endKey = append(format.AppendKeyPrefix(s.endKey[:0], c.ordinal, format.KindData), s.names.End...)
-	kv.SetLimit(iterator, s.endKey)
+	names := s.names
+	if c.resume != "" {
+		_, names = names.Cut(c.resume, s.reverse)
+	}
 	c.resume = ""
-	for valid := iterator.SeekGE(s.seekKey); valid; valid = iterator.Next() {
-		if bytes.Compare(iterator.Key(), s.endKey) >= 0 {
-			break
-		}
-		r, err := format.DecodeRecord(iterator.Value())
-		if err != nil {
-			return err
+	span := &s.bucketSpan
+	span.Start = append(format.AppendKeyPrefix(span.Start[:0], c.ordinal, format.KindData), names.Start...)
+	span.End = append(format.AppendKeyPrefix(span.End[:0], c.ordinal, format.KindData), names.End...)
+	var decodeErr error
+	err := kv.Walk(iterator, *span, s.reverse, func() bool {
+		var r format.Record
+		if r, decodeErr = format.DecodeRecord(iterator.Value()); decodeErr != nil {
+			return false
 		}
 		if s.keysOnly {
 			r.Value = nil
 		}
-		name := string(format.QualifiedNameOf(iterator.Key()))
+		name := format.QualifiedNameOf(iterator.Key())
 		isNeeded := needsFirst && len(c.buffered) == 0
-		prefetches := name < s.prefetchEnd && len(c.buffered) < count+prefetchPerBucket
-		isWanted := (len(c.buffered) < count || prefetches) && len(r.Value) <= maxBufferedValueBytes
-		if !isNeeded && !isWanted {
-			c.resume = name
-			s.prefetchEnd = min(s.prefetchEnd, name) // The merge could not use later records without another seek.
-			break
+		fits := len(c.buffered) < count || (len(c.buffered) < count+prefetchPerBucket && s.prefetch.Contains(name))
+		if !isNeeded && (!fits || len(r.Value) > maxBufferedValueBytes) {
+			c.resume = string(name)
+			// The merge could not use later records without another seek.
+			s.prefetch, _ = s.prefetch.Cut(c.resume, s.reverse)
+			return false
 		}
 		r.Value = bytes.Clone(r.Value)
-		c.buffered = append(c.buffered, rowcache.NamedRecord{Name: name, Record: r})
-	}
-	return nil
+		c.buffered = append(c.buffered, rowcache.NamedRecord{Name: string(name), Record: r})
+		return true
+	})
+	return cmp.Or(err, decodeErr)
 }

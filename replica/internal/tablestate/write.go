@@ -308,7 +308,7 @@ func (s *readSet) conflicts(name []byte, index uint64) bool {
 		return true
 	}
 	return slices.ContainsFunc(s.ranges, func(r readRange) bool {
-		inBounds := bytes.Compare(r.start, name) <= 0 && (r.end == nil || bytes.Compare(name, r.end) <= 0)
+		inBounds := bytes.Compare(r.start, name) <= 0 && (r.end == nil || bytes.Compare(name, r.end) < 0)
 		return r.index < index && inBounds && bytes.HasPrefix(name, r.prefix)
 	})
 }

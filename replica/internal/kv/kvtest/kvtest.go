@@ -45,7 +45,7 @@ func (it *mapIterator) moveTo(index int) bool {
 	clear(it.key)
 	clear(it.value)
 	it.index = index
-	if index >= len(it.keys) {
+	if index < 0 || index >= len(it.keys) {
 		return false
 	}
 	it.key = []byte(it.keys[index])
@@ -59,6 +59,13 @@ func (it *mapIterator) SeekGE(key []byte) bool {
 }
 
 func (it *mapIterator) Next() bool { return it.moveTo(it.index + 1) }
+
+func (it *mapIterator) SeekLT(key []byte) bool {
+	index, _ := slices.BinarySearch(it.keys, string(key))
+	return it.moveTo(index - 1)
+}
+
+func (it *mapIterator) Prev() bool { return it.moveTo(it.index - 1) }
 
 func (it *mapIterator) Key() []byte { return it.key }
 

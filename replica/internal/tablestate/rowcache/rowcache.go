@@ -10,6 +10,7 @@ import (
 	"github.com/google/btree"
 
 	"github.com/skshohagmiah/clusterkit/replica/internal/format"
+	"github.com/skshohagmiah/clusterkit/replica/internal/protocol"
 )
 
 const (
@@ -369,28 +370,70 @@ func (s *Set) removeOtherRanges(names NameRange, records []NamedRecord) {
 	}
 }
 
-// FirstRecord returns the row of the first record in a range. If the set does not have that row, it returns nil.
-// In both cases, the partition has no record from the start of the range to the returned name.
-func (s *Set) FirstRecord(names NameRange) (first *Row, emptyUntil string) {
+// Scan passes the rows of the records in a range to accept, in ascending order or in reverse. It stops at a row that
+// accept refuses, or at the first name that the set does not know. The partition has only the accepted records in
+// passed, and rest has the other names. accept must not change the set.
+func (s *Set) Scan(names NameRange, reverse bool, accept func(*Row) bool) (passed, rest NameRange) {
+	if reverse {
+		return names.Divide(s.descend(names, accept), reverse)
+	}
+	return names.Divide(s.ascend(names, accept), reverse)
+}
+
+// ascend is Scan in ascending order. It returns the end of the names that it has passed.
+func (s *Set) ascend(names NameRange, accept func(*Row) bool) string {
 	at := names.Start
 	r := s.rangeAt(at)
 	if r == nil {
 		r = s.rangeBefore(at)
 	}
 	for r != nil && at < r.End && at < names.End {
-		r.Used = true
-		r.unreadSplits = 0
-		if r.Name == at && r.Exists() {
-			return r, at
+		r.markScanned()
+		if r.Name == at && r.Exists() && !accept(r) {
+			break
 		}
 		at = r.End
 		r = s.rangeAt(at)
 	}
-	return nil, min(at, names.End)
+	return at
 }
 
-// EndOfUnknown returns the start of the first range within names, or the end of names if there is none.
-func (s *Set) EndOfUnknown(names NameRange) string {
+// descend is Scan in reverse. It returns the start of the names that it has passed.
+func (s *Set) descend(names NameRange, accept func(*Row) bool) string {
+	at := names.End
+	s.pivot.Name = at
+	s.ranges.DescendLessOrEqual(&s.pivot, func(r *Row) bool {
+		if r.Name == at {
+			return true // This range starts at the end of names.
+		}
+		if r.End < at || at <= names.Start {
+			return false
+		}
+		r.markScanned()
+		if r.Name >= names.Start && r.Exists() && !accept(r) {
+			at = protocol.KeyAfter(r.Name)
+			return false
+		}
+		at = r.Name
+		return true
+	})
+	return at
+}
+
+func (r *Row) markScanned() {
+	r.Used = true
+	r.unreadSplits = 0
+}
+
+// EndOfUnknown returns the bound at which a scan of names reaches a range of the set, or else leaves names. The scan
+// must begin at a name that the set does not know.
+func (s *Set) EndOfUnknown(names NameRange, reverse bool) string {
+	if reverse {
+		if r := s.rangeBefore(names.End); r != nil {
+			return max(names.Start, r.End)
+		}
+		return names.Start
+	}
 	s.pivot.Name = names.Start
 	s.ranges.AscendGreaterOrEqual(&s.pivot, func(r *Row) bool {
 		names.End = min(names.End, r.Name)
