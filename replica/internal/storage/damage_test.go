@@ -139,15 +139,31 @@ func (s *rotStore) checkReads() (failed int) {
 	return failed
 }
 
+// checkScan scans a span in both directions, which must agree on whether it is damaged.
 func (s *rotStore) checkScan(span kv.Span) error {
+	err := s.checkWalk(span, false)
+	if reverseErr := s.checkWalk(span, true); errors.Is(reverseErr, kv.ErrDamaged) != errors.Is(err, kv.ErrDamaged) {
+		s.t.Fatalf("the scan of %x ends with %v, but in reverse with %v", span, err, reverseErr)
+	}
+	return err
+}
+
+func (s *rotStore) checkWalk(span kv.Span, reverse bool) error {
 	iter, err := s.NewIterator(span)
 	check(s.t, err)
 	want := s.keysIn(span)
-	for ok := iter.SeekGE(span.Start); ok; ok = iter.Next() {
+	if reverse {
+		slices.Reverse(want)
+	}
+	check(s.t, kv.Walk(iter, span, reverse, func() bool {
 		if len(want) == 0 || string(iter.Key()) != want[0] || string(iter.Value()) != s.model[want[0]] {
 			s.t.Fatalf("the iterator returns a wrong entry at %x", iter.Key())
 		}
 		want = want[1:]
+		return true
+	}))
+	if moves, keys := iter.(*iterator).moves, len(s.model); moves > int64(10*keys+10) {
+		s.t.Fatalf("the iterator has moved %d times in a store of %d keys", moves, keys)
 	}
 	err = iter.Close()
 	if err == nil && len(want) > 0 {
@@ -234,6 +250,31 @@ func TestDamage_IsNarrowAndRepairable(t *testing.T) {
 			t.Errorf("the damage covers %d keys, want 1 to %d", keys, maxKeys)
 		}
 		s.repairAll()
+	})
+}
+
+// The node repairs the span in the error, so a wide one would make it copy healthy keys.
+func TestReverseSeek_ReportsOnlyTheDamagedKeys(t *testing.T) {
+	forEachRot(t, func(t *testing.T, s *rotStore, maxKeys int) {
+		failed := 0
+		for _, k := range s.keysIn(everything) {
+			err := kv.WithIterator(s, everything, func(iter kv.Iterator) error {
+				below := kv.Span{Start: everything.Start, End: []byte(k)}
+				return kv.Walk(iter, below, true, func() bool { return false })
+			})
+			damage, err := kv.SplitDamage(err)
+			check(t, err)
+			if damage == nil {
+				continue
+			}
+			failed++
+			if keys := len(s.keysIn(damage.Span)); keys > maxKeys {
+				t.Fatalf("the error covers %d keys, want at most %d", keys, maxKeys)
+			}
+		}
+		if failed == 0 {
+			t.Error("no seek has found the damage")
+		}
 	})
 }
 

@@ -139,35 +139,18 @@ type iterator struct {
 	moves      int64
 	key, value []byte
 	err        error
+	// mustSeekBack means that searchFromBelow has found the current key. Pebble's Prev would fail again from there.
+	mustSeekBack bool
 }
 
-var (
-	_ kv.SkippingIterator   = (*iterator)(nil)
-	_ kv.ReversibleIterator = (*iterator)(nil)
-)
-
-// direction is the way in which a step of an iterator goes.
-type direction bool
-
-const (
-	forward  direction = false
-	backward direction = true
-)
+var _ kv.SkippingIterator = (*iterator)(nil)
 
 func (it *iterator) SeekGE(key []byte) bool {
-	return it.move(key, forward, func() bool { return it.iter.SeekGEWithLimit(key, it.limit) == pebble.IterValid })
+	return it.move(key, func() bool { return it.iter.SeekGEWithLimit(key, it.limit) == pebble.IterValid })
 }
 
 func (it *iterator) Next() bool {
-	return it.move(it.key, forward, func() bool { return it.iter.NextWithLimit(it.limit) == pebble.IterValid })
-}
-
-func (it *iterator) SeekLT(key []byte) bool {
-	return it.move(key, backward, func() bool { return it.iter.SeekLTWithLimit(key, it.limit) == pebble.IterValid })
-}
-
-func (it *iterator) Prev() bool {
-	return it.move(it.key, backward, func() bool { return it.iter.PrevWithLimit(it.limit) == pebble.IterValid })
+	return it.move(it.key, func() bool { return it.iter.NextWithLimit(it.limit) == pebble.IterValid })
 }
 
 // SetLimit implements kv.SkippingIterator.
@@ -186,7 +169,7 @@ func (it *iterator) Scan(span kv.Span, visit salvage.Visitor) error {
 		it.iter.SetBounds(span.Start, span.End)
 		return it.iter.First()
 	}
-	for valid := it.move(span.Start, forward, seek); valid; valid = it.Next() {
+	for valid := it.move(span.Start, seek); valid; valid = it.Next() {
 		if err := visit(it.key, it.value); err != nil {
 			return err
 		}
@@ -194,22 +177,32 @@ func (it *iterator) Scan(span kv.Span, visit salvage.Visitor) error {
 	return it.err
 }
 
-// move runs a step that starts at the key from.
-func (it *iterator) move(from []byte, d direction, step func() bool) bool {
-	if it.err != nil || it.iter == nil {
-		return false
-	}
-	it.err = it.db.beginCall()
-	if it.err != nil {
+// move runs a forward step that starts at the key from.
+func (it *iterator) move(from []byte, step func() bool) bool {
+	if !it.beginMove() {
 		return false
 	}
 	defer it.db.calls.Done()
-	it.moves++
 	valid := step()
 	if it.iter.Error() != nil || !it.damage.IsEmpty() {
-		it.err = it.checkStep(from, d, valid)
+		it.err = it.checkStep(from, valid)
 	}
-	if !valid || it.err != nil {
+	return valid && it.copyEntry()
+}
+
+// beginMove reports whether the iterator can move. If so, the caller must call db.calls.Done.
+func (it *iterator) beginMove() bool {
+	if it.err != nil || it.iter == nil {
+		return false
+	}
+	it.moves++
+	it.err = it.db.beginCall()
+	return it.err == nil
+}
+
+// copyEntry copies the entry at which a step has arrived, and reports whether the iterator has had no error.
+func (it *iterator) copyEntry() bool {
+	if it.err != nil {
 		return false
 	}
 	it.key = append(it.key[:0], it.iter.Key()...)
@@ -221,40 +214,17 @@ func (it *iterator) move(from []byte, d direction, step func() bool) bool {
 }
 
 // checkStep returns an error if the latest step has failed or has passed over damage.
-func (it *iterator) checkStep(from []byte, d direction, valid bool) error {
-	passed := it.passedForward
-	if d == backward {
-		passed = it.passedBackward
-	}
-	if err := it.iter.Error(); err != nil {
-		return it.db.damage.Diagnose(err, passed(from, valid))
-	}
-	return it.damage.Check(passed(from, valid))
-}
-
-// passedForward returns the keys that the latest step may have passed, if it went forward.
-func (it *iterator) passedForward(from []byte, valid bool) kv.Span {
+func (it *iterator) checkStep(from []byte, valid bool) error {
 	passed := kv.Span{Start: bytes.Clone(kv.MaxKey(from, it.span.Start)), End: it.span.End}
 	if valid {
 		passed.End = kv.Successor(it.iter.Key())
 	} else if it.limit != nil && it.iter.Error() == nil {
 		passed.End = it.limit
 	}
-	return passed
-}
-
-// passedBackward returns the keys that the latest step may have passed, if it went backward.
-func (it *iterator) passedBackward(from []byte, valid bool) kv.Span {
-	passed := kv.Span{Start: it.span.Start, End: bytes.Clone(from)}
-	switch {
-	case it.iter.Error() != nil:
-		passed.End = kv.Successor(from) // A seek reads the block that would have from, even if it starts there.
-	case valid:
-		passed.Start = bytes.Clone(it.iter.Key())
-	case it.limit != nil:
-		passed.Start = it.limit
+	if err := it.iter.Error(); err != nil {
+		return it.db.damage.Diagnose(err, passed)
 	}
-	return passed.Intersect(it.span)
+	return it.damage.Check(passed)
 }
 
 func (it *iterator) Close() error {

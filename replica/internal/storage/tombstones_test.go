@@ -1,6 +1,7 @@
 package storage
 
 import (
+	"slices"
 	"testing"
 
 	"github.com/skshohagmiah/clusterkit/internal/testutil/bubble"
@@ -31,6 +32,31 @@ func deleteElsewhere(t *testing.T, db *DB) {
 		batch.Delete(key(6, n))
 	}
 	check(t, batch.Commit())
+}
+
+func TestIterator_StopsAtItsLimitInReverse(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		db := open(t, Config{Dir: t.TempDir(), ReserveBytes: -1})
+		batch := db.NewBatch()
+		for n := range 10_000 {
+			batch.Delete(key(0, n))
+		}
+		batch.Set(key(1, 0), nil)
+		check(t, batch.Commit())
+		check(t, set(db, key(1, 1), nil)) // It stays in the write buffer.
+		check(t, kv.WithIterator(db, buckets(0, 4), func(iter kv.Iterator) error {
+			var got [][]byte
+			err := kv.Walk(iter, buckets(1, 2), true, func() bool {
+				got = append(got, slices.Clone(iter.Key()))
+				return true
+			})
+			wasted := iter.(kv.SkippingIterator).WastedSteps()
+			if !slices.EqualFunc(got, [][]byte{key(1, 1), key(1, 0)}, slices.Equal) || wasted > 0 {
+				t.Errorf("got the keys %x after %d wasted steps, want two keys and no waste", got, wasted)
+			}
+			return err
+		}))
+	})
 }
 
 func TestIterator_StopsPayingForDeletedKeys(t *testing.T) {
