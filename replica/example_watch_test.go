@@ -58,6 +58,33 @@ func ExampleTable_Scan() {
 	// tea/green 9
 }
 
+// This example reads pages of two keys, beginning with the greatest.
+func ExampleReverse() {
+	prices, stop := startPrices()
+	defer stop()
+
+	last := "" // An empty key selects the first page.
+	for {
+		var page []string
+		keys := prices.Keys(context.Background(), "", replica.Reverse(), replica.After(last), replica.Limit(2))
+		for key, err := range keys {
+			if err != nil {
+				fmt.Println(err)
+				return
+			}
+			page = append(page, key)
+		}
+		if len(page) == 0 {
+			return
+		}
+		fmt.Println(page)
+		last = page[len(page)-1]
+	}
+	// Output:
+	// [tea/green fruit/pear]
+	// [fruit/apple]
+}
+
 func ExampleTable_DeletePrefix() {
 	prices, stop := startPrices()
 	defer stop()

@@ -2,8 +2,11 @@ package replica
 
 import (
 	"encoding/base64"
+	"encoding/json"
 	"math"
 	"net/http"
+	"net/http/httptest"
+	"strings"
 	"testing"
 
 	"github.com/skshohagmiah/clusterkit"
@@ -51,6 +54,48 @@ func TestServeHTTP_DeletesAPrefixInPages(t *testing.T) {
 		shop.expect(t, 200, `"again"`, "GET /orders/a1", "")
 		shop.expect(t, 200, `"placed"`, "GET /orders/b", "")
 	})
+}
+
+func TestServeHTTP_ListsPagesInBothOrders(t *testing.T) {
+	runWebShop(t, func(t *testing.T, shop webShop) {
+		for _, key := range []string{"a", "b1", "b2", "b3", "b4", "b5", "c"} {
+			shop.expect(t, 204, "", "PUT /orders/"+key, `"placed"`)
+		}
+		for query, want := range map[string]string{
+			"after=":                "b1 b2 | b3 b4 | b5",
+			"after=b2":              "b3 b4 | b5",
+			"reverse=true":          "b5 b4 | b3 b2 | b1",
+			"reverse=true&after=":   "b5 b4 | b3 b2 | b1",
+			"reverse=true&after=b5": "b4 b3 | b2 b1",
+		} {
+			if got := listPages(t, shop, "/orders/?prefix=b&limit=2&"+query); got != want {
+				t.Errorf("%s: got the pages %q, want %q", query, got, want)
+			}
+		}
+	})
+}
+
+// listPages follows the cursors of a listing for at most ten pages, and returns their keys.
+func listPages(t *testing.T, handler http.Handler, target string) string {
+	var words []string
+	cursor := ""
+	for range 10 {
+		response := httptest.NewRecorder()
+		handler.ServeHTTP(response, httptest.NewRequest(http.MethodGet, target+"&cursor="+cursor, nil))
+		var page struct {
+			Entries []struct{ Key string }
+			Cursor  string
+		}
+		must(t, json.Unmarshal(response.Body.Bytes(), &page))
+		for _, entry := range page.Entries {
+			words = append(words, entry.Key)
+		}
+		if cursor = page.Cursor; cursor == "" {
+			break
+		}
+		words = append(words, "|")
+	}
+	return strings.Join(words, " ")
 }
 
 // cursorAfter returns the cursor of the page that follows a key.

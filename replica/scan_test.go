@@ -93,6 +93,11 @@ func TestScan_SelectsKeysInOrder(t *testing.T) {
 			l.wantKeys(table.Keys(ctx, "b"), nil)
 			l.wantKeys(table.Keys(ctx, "a/", After(plain[9]), Limit(7)), plain[10:17])
 			l.wantKeys(table.Keys(ctx, "a/", After(plain[4990]), Limit(100)), plain[4991:])
+			l.wantKeys(table.Keys(ctx, "", Reverse()), reversed(slices.Concat(plain, tagged)))
+			l.wantKeys(table.Keys(ctx, "{t}", Reverse(), After("")), reversed(tagged))
+			l.wantKeys(table.Keys(ctx, "{t}", Limit(50), Reverse()), reversed(tagged[250:]))
+			l.wantKeys(table.Keys(ctx, "a/", After(plain[17]), Limit(7), Reverse()), reversed(plain[10:17]))
+			l.wantKeys(table.Keys(ctx, "a/", Reverse(), After(plain[9]), Limit(100)), reversed(plain[:9]))
 			if err := errorOfFirst(table.Scan(ctx, "", Limit(-1))); !errors.Is(err, ErrInvalid) {
 				l.T.Errorf("negative limit: %v, want ErrInvalid", err)
 			}
@@ -101,6 +106,64 @@ func TestScan_SelectsKeysInOrder(t *testing.T) {
 			l.T.Errorf("DeletePrefix returned %d, %v; want %d", deleted, err, len(plain))
 		}
 		l.wantKeys(remote.Keys(ctx, ""), tagged)
+	})
+}
+
+func reversed(keys []string) []string {
+	keys = slices.Clone(keys)
+	slices.Reverse(keys)
+	return keys
+}
+
+// scanOrder is a direction of scans.
+type scanOrder struct {
+	option ScanOption
+	// arrange puts ascending keys into the order of the scan.
+	arrange func([]string) []string
+}
+
+func inBothOrders(t *testing.T, nodes int, test func(l notesLab, order scanOrder)) {
+	for name, order := range map[string]scanOrder{
+		"forward": {ScanOption{}, slices.Clone[[]string]}, "reverse": {Reverse(), reversed},
+	} {
+		t.Run(name, func(t *testing.T) { runNotes(t, nodes, func(l notesLab) { test(l, order) }) })
+	}
+}
+
+func TestScan_ContinuesAfterAnyKeyOfThePrefix(t *testing.T) {
+	inBothOrders(t, 1, func(l notesLab, order scanOrder) {
+		ctx, table := l.T.Context(), l.table()
+		keys := []string{"", strings.Repeat("\xff", MaxKeyBytes)}
+		for _, first := range []string{"\x00", "a", "{t}", "\xff"} {
+			for _, rest := range []string{"", "\x00", "\x00\x00", "\x00\xff", "a", "\xff", "\xff\x00"} {
+				keys = append(keys, first+rest)
+			}
+		}
+		slices.Sort(keys)
+		for _, key := range keys {
+			must(l.T, table.Set(ctx, key, "x"))
+		}
+		must(l.T, table.Set(ctx, "a\x01expired", "x", WithTTL(time.Second)))
+		time.Sleep(2 * time.Second)
+		for _, prefix := range []string{"", "\x00", "a", "a\x00", "{t}", "\xff"} {
+			isOutside := func(key string) bool { return !strings.HasPrefix(key, prefix) }
+			want := order.arrange(slices.DeleteFunc(slices.Clone(keys), isOutside))
+			for _, after := range keys {
+				scan := table.Keys(ctx, prefix, After(after), order.option)
+				switch {
+				case after == "":
+					l.wantKeys(scan, want)
+				case !isOutside(after):
+					l.wantKeys(scan, want[slices.Index(want, after)+1:])
+				case !errors.Is(errorOfFirst(scan), ErrInvalid):
+					l.T.Errorf("the scan of %q after %.10q is not ErrInvalid", prefix, after)
+				}
+			}
+		}
+		err := errorOfFirst(table.Scan(ctx, "{t}/", After("17"), order.option))
+		if !errors.Is(err, ErrInvalid) || !strings.Contains(err.Error(), `"17", which lacks its prefix "{t}/"`) {
+			l.T.Errorf("got %v, want ErrInvalid with the key and the prefix", err)
+		}
 	})
 }
 
@@ -116,14 +179,14 @@ func (l notesLab) disturbances() []func() {
 }
 
 func TestScan_ReturnsEachKeyOnceThroughFaultsAndOverwrites(t *testing.T) {
-	runNotes(t, 3, func(l notesLab) {
+	inBothOrders(t, 3, func(l notesLab, order scanOrder) {
 		ctx := l.T.Context()
 		keys := l.fill("", 12000, "old")
 		remote, c := l.dial()
 		defer c.Close()
 		pending := l.disturbances()
 		var got []string
-		for entry, err := range remote.Scan(ctx, "") {
+		for entry, err := range remote.Scan(ctx, "", order.option) {
 			must(l.T, err)
 			if entry.Value != "temporary" {
 				got = append(got, entry.Key)
@@ -135,7 +198,7 @@ func TestScan_ReturnsEachKeyOnceThroughFaultsAndOverwrites(t *testing.T) {
 				l.fill("0", 100, "temporary")
 			}
 		}
-		if !slices.Equal(got, keys) {
+		if !slices.Equal(got, order.arrange(keys)) {
 			l.T.Errorf("got %d keys, want each of the %d once", len(got), len(keys))
 		}
 	})
@@ -150,13 +213,13 @@ func liveHeapBytes() int {
 }
 
 func TestScan_ReturnsValuesThatExceedTheirShareOfMemory(t *testing.T) {
-	runNotes(t, 1, func(l notesLab) {
+	inBothOrders(t, 1, func(l notesLab, order scanOrder) {
 		ctx := l.T.Context()
 		// Each value exceeds its partition's share of the scan's 32 MiB.
 		l.split(4)
-		keys := l.fill("big", 12, strings.Repeat("v", (32<<20)/96))
+		keys := order.arrange(l.fill("big", 12, strings.Repeat("v", (32<<20)/96)))
 		var got []string
-		for entry, err := range l.table().Scan(ctx, "big") {
+		for entry, err := range l.table().Scan(ctx, "big", order.option) {
 			must(l.T, err)
 			got = append(got, entry.Key)
 		}
@@ -167,14 +230,14 @@ func TestScan_ReturnsValuesThatExceedTheirShareOfMemory(t *testing.T) {
 }
 
 func TestScan_FetchesLittleForSmallLimit(t *testing.T) {
-	runNotes(t, 3, func(l notesLab) {
+	inBothOrders(t, 3, func(l notesLab, order scanOrder) {
 		const valueBytes = 1000
 		l.fill("", 2000, strings.Repeat("v", valueBytes))
 		remote, c := l.dial()
 		defer c.Close()
 		must(l.T, errorOfFirst(remote.Keys(l.T.Context(), "")))
 		before := l.Net.SentTo(notesClientIP)
-		for _, err := range remote.Scan(l.T.Context(), "", Limit(10)) {
+		for _, err := range remote.Scan(l.T.Context(), "", Limit(10), order.option) {
 			must(l.T, err)
 		}
 		if received := l.Net.SentTo(notesClientIP) - before; received > 60*valueBytes {

@@ -284,9 +284,23 @@ func TestTxnScan_MergesTheWritesOfTheTransaction(t *testing.T) {
 					t.Errorf("the scan with limit %d returned %v", limit, got)
 				}
 			}
+			want = reversed(want)
+			if got := scanInTxn(view, "{a}/", Reverse()); !slices.Equal(got, want) {
+				t.Errorf("the reverse scan returned %v, want %v", got, want)
+			}
+			for _, limit := range []int{1, 2, 7, 300} {
+				got := scanInTxn(view, "{a}/", Reverse(), After(name(2495)), Limit(limit))
+				if !slices.Equal(got, want[1:1+limit]) {
+					t.Errorf("the reverse scan with limit %d returned %v", limit, got)
+				}
+			}
 			return nil
 		})
 		expectTxnError(t, "Transact", err, nil)
+		expectTxnError(t, "After outside the prefix", app.transact(ctx, "a", func(txn *Txn) error {
+			scanInTxn(app.accounts.In(txn), "{a}/", After("0002"))
+			return nil
+		}), ErrInvalid)
 		wantErrs := map[string]error{"{a": ErrCrossPartition, "": ErrCrossPartition, "{a}x": ErrTooLarge}
 		for prefix, want := range wantErrs {
 			expectTxnError(t, "prefix "+prefix, app.transact(ctx, "a", func(txn *Txn) error {
@@ -302,11 +316,18 @@ func TestTxnScan_MergesTheWritesOfTheTransaction(t *testing.T) {
 func TestTxnScan_ConflictsWithPhantomsInTheFetchedRange(t *testing.T) {
 	runLab(t, 1, true, declareLedger, func(l *lab[ledger]) {
 		t, ctx, app := l.T, l.T.Context(), l.Running()[1].App
+		var forward ScanOption
 		for i, test := range []struct {
-			inserted        string
+			order           ScanOption
+			after, inserted string
 			limit, wantRuns int
 		}{
-			{"/4", 0, 2}, {"/9", 0, 2}, {"/1", 0, 1}, {"x", 0, 1}, {"/4", 2, 2}, {"/6", 2, 1},
+			{forward, "/2", "/4", 0, 2}, {forward, "/2", "/9", 0, 2}, {forward, "/2", "/1", 0, 1},
+			{forward, "/2", "/2", 0, 1}, {forward, "/2", "x", 0, 1}, {forward, "/2", "/4", 2, 2},
+			{forward, "/2", "/5", 2, 2}, {forward, "/2", "/5\x00", 2, 1}, {forward, "/2", "/6", 2, 1},
+			{Reverse(), "/8", "/6", 0, 2}, {Reverse(), "/8", "/1", 0, 2}, {Reverse(), "/8", "/9", 0, 1},
+			{Reverse(), "/8", "/8", 0, 1}, {Reverse(), "/8", "!", 0, 1}, {Reverse(), "/8", "/7\xff", 2, 2},
+			{Reverse(), "/8", "/5", 2, 2}, {Reverse(), "/8", "/4", 2, 1},
 		} {
 			tag := fmt.Sprint(i)
 			base := "{" + tag + "}"
@@ -315,14 +336,14 @@ func TestTxnScan_ConflictsWithPhantomsInTheFetchedRange(t *testing.T) {
 			runs := 0
 			err := app.transact(ctx, tag, func(txn *Txn) error {
 				runs++
-				found := scanInTxn(app.accounts.In(txn), base+"/", After(base+"/2"), Limit(test.limit))
+				found := scanInTxn(app.accounts.In(txn), base+"/", After(base+test.after), Limit(test.limit), test.order)
 				if runs == 1 {
 					expectTxnError(t, "Set", app.accounts.Set(ctx, base+test.inserted, 1), nil)
 				}
 				return app.accounts.In(txn).Set(base+"count", len(found))
 			})
 			if err != nil || runs != test.wantRuns {
-				t.Errorf("%+v: got %v after %d runs", test, err, runs)
+				t.Errorf("case %d, %+v: got %v after %d runs", i, test, err, runs)
 			}
 		}
 	})

@@ -179,6 +179,15 @@ func checkScanAndDelete(n *tableNode) {
 	if got := strings.Count(n.run(exitOK, "", "scan files --limit 1001 -o json"), "\n"); got != 1001 {
 		n.t.Errorf("got %d lines, want 1001", got)
 	}
+	listed = n.run(exitOK, "", "scan files --prefix many/ --keys-only --reverse --after many/04000")
+	want := sortedKeys(values)[:4000]
+	slices.Reverse(want)
+	if got := strings.Fields(listed); !slices.Equal(got, want) {
+		n.t.Errorf("got %d keys, want %d in descending order", len(got), len(want))
+	}
+	n.run(exitOK, "many/04096\n", "scan files --prefix many/ --keys-only --reverse --limit 1")
+	n.run(exitOK, "many/00008\n", "scan files --prefix many/ --keys-only --after many/00007 --limit 1")
+	n.run(exitFailed, "lacks its prefix", "scan files --prefix many/ --after 00007")
 	n.run(exitUsage, "exactly one", "delete files --prefix=")
 	n.run(exitUsage, "exactly one", "delete files logo --all")
 	n.run(exitOK, "Deleted 4,097 keys.", "delete files --prefix many/")

@@ -227,10 +227,25 @@ func (a *tablesApp) extraStore() store { return &tablesApp{t: a.t, entries: a.ex
 
 func (w *world) tables(node int) *tablesApp { return w.cluster.App(node).(*tablesApp) }
 
-// verifyTables compares the checksums of all replicas, like "clusterkit verify".
+// verifyTables compares the checksums of all replicas, like "clusterkit verify", and the scans in both directions.
 func verifyTables(w *world) {
 	report, err := replica.Verify(w.within(operationLimit), w.cluster.Node(w.anyNode()), nil)
 	if err != nil || len(report.Findings) > 0 {
 		w.fatalf("the verification of the replicas returned %+v, %v", report.Findings, err)
 	}
+	forward, reverse := w.scanEntries(), w.scanEntries(replica.Reverse())
+	slices.Reverse(reverse)
+	if !slices.Equal(forward, reverse) {
+		w.fatalf("a scan has %d keys, and a reverse scan has %d or another order", len(forward), len(reverse))
+	}
+}
+
+func (w *world) scanEntries(options ...replica.ScanOption) (keys []string) {
+	for key, err := range w.tables(w.anyNode()).entries.Keys(w.within(operationLimit), "", options...) {
+		if err != nil {
+			w.fatalf("the scan has failed: %v", err)
+		}
+		keys = append(keys, key)
+	}
+	return keys
 }

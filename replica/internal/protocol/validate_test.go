@@ -175,3 +175,10 @@ func TestValidate_AllowsOneChangeOfTheScopePerCall(t *testing.T) {
 		}
 	}
 }
+
+func TestValidate_RefusesChangesInReverse(t *testing.T) {
+	request := Request{Op: OpChanges, Range: Range{Table: "t", Reverse: true}}
+	if err := request.Validate(); err == nil || err.Status != StatusInvalid {
+		t.Errorf("got %v, want StatusInvalid", err)
+	}
+}

@@ -176,6 +176,27 @@ func TestScan_CutsPagesToItsShareOfMemory(t *testing.T) {
 	})
 }
 
+func TestScan_ContinuesACutPageInReverse(t *testing.T) {
+	response := protocol.Response{Records: []protocol.Record{{Name: "c"}, {Name: "b"}, {Name: "a"}}}
+	for _, test := range []struct {
+		start     string
+		share     int
+		want      int
+		wantStart string
+	}{
+		{"", 0, 0, "c\x00"},
+		{"d", 0, 0, "c\x00"},
+		{"c\x00", 0, 1, "b\x00"}, // The caller waits for "c", so the page has it despite its size.
+		{"", 2 * response.Records[0].Size(), 2, "a\x00"},
+	} {
+		s := scanner{share: test.share}
+		page := s.cutPage(&response, &protocol.Range{Start: test.start, Reverse: true}, true)
+		if len(page.records) != test.want || !page.more || page.start != test.wantStart {
+			t.Errorf("%+v: got %d records, and the next page starts at %q", test, len(page.records), page.start)
+		}
+	}
+}
+
 func TestRefusedWrites_AreRetriedForTheDocumentedTime(t *testing.T) {
 	for _, test := range []struct {
 		status   protocol.Status

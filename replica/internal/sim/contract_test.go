@@ -270,7 +270,7 @@ func (p *storePair) compare() {
 	}
 }
 
-// describeReads returns the results of a lookup of a key, and of a scan of that key and the next.
+// describeReads returns the results of a lookup of a key, and of scans of that key and the next in both directions.
 func (p *storePair) describeReads(store kv.Reader, n int) string {
 	isDamage := func(err error) bool {
 		if !errors.Is(err, kv.ErrDamaged) {
@@ -280,14 +280,19 @@ func (p *storePair) describeReads(store kv.Reader, n int) string {
 	}
 	value, found, err := store.Get(contractKey(n))
 	lookup := fmt.Sprintf("value %.4x, found %t, damaged %t", value, found, isDamage(err))
-	iter, err := store.NewIterator(contractSpan(n, n+2))
-	p.must(err)
-	scan := ""
-	for valid := iter.SeekGE(contractKey(n)); valid; valid = iter.Next() {
-		scan += fmt.Sprintf(" %x=%.4x", iter.Key(), iter.Value())
+	scans := ""
+	for _, reverse := range []bool{false, true} {
+		span, scan := contractSpan(n, n+2), ""
+		err := kv.WithIterator(store, span, func(iter kv.Iterator) error {
+			return kv.Walk(iter, span, reverse, func() bool {
+				scan += fmt.Sprintf(" %x=%.4x", iter.Key(), iter.Value())
+				return true
+			})
+		})
+		if isDamage(err) {
+			scan = " damaged"
+		}
+		scans += "; scan" + scan
 	}
-	if isDamage(iter.Close()) {
-		scan = " damaged"
-	}
-	return lookup + "; scan" + scan
+	return lookup + scans
 }

@@ -286,7 +286,8 @@ func (s *simulation) missesChange(x *exchange, e *entry) bool {
 // inRange reports whether a key is in the partition and the range of a request.
 func (s *simulation) inRange(key int, request *protocol.Request) bool {
 	k, r := s.keys[key], &request.Range
-	return k.Table == r.Table && strings.HasPrefix(k.Name, r.Prefix) && k.Name >= r.Start &&
+	isAhead := r.Start == "" || (k.Name < r.Start) == r.Reverse
+	return k.Table == r.Table && strings.HasPrefix(k.Name, r.Prefix) && isAhead &&
 		request.Filter.Matches([]byte(k.Name)) && s.partitionOf(key, request.PartitionCount) == request.Partition
 }
 
@@ -304,7 +305,11 @@ func (s *simulation) checkScan(x *exchange) {
 	}
 	s.reveal(x, e, false)
 	records, more := response.Records, false
-	for key, v := range e.state {
+	versions := slices.All(e.state)
+	if request.Range.Reverse {
+		versions = slices.Backward(e.state)
+	}
+	for key, v := range versions {
 		switch {
 		case v == nil || !s.inRange(key, request):
 		case len(records) == 0:

@@ -125,30 +125,45 @@ func (r rottenReader) NewIterator(span kv.Span) (kv.Iterator, error) {
 	if len(r.process.rot) == 0 {
 		return inner, err
 	}
-	return &rottenIterator{Iterator: inner, process: r.process, end: span.End}, err
+	return &rottenIterator{ReversibleIterator: inner.(kv.ReversibleIterator), process: r.process, span: span}, err
 }
 
 type rottenIterator struct {
-	kv.Iterator
+	kv.ReversibleIterator
 	process *process
-	end     []byte
+	span    kv.Span
 	err     error
 }
 
 func (it *rottenIterator) SeekGE(key []byte) bool {
-	passed := kv.Span{Start: bytes.Clone(key), End: it.end}
-	valid := it.Iterator.SeekGE(key)
+	passed := kv.Span{Start: bytes.Clone(key), End: it.span.End}
+	valid := it.ReversibleIterator.SeekGE(key)
 	if valid {
 		passed.End = spanOfKey(it.Key()).End
 	}
-	if it.err == nil {
-		it.err = it.process.findRot(passed)
-	}
-	return valid && it.err == nil
+	return it.pass(passed) && valid
 }
 
+func (it *rottenIterator) SeekLT(key []byte) bool {
+	passed := kv.Span{Start: it.span.Start, End: bytes.Clone(key)}
+	valid := it.ReversibleIterator.SeekLT(key)
+	if valid {
+		passed.Start = bytes.Clone(it.Key())
+	}
+	return it.pass(passed) && valid
+}
+
+// pass reports whether the iterator still works after it has passed a span.
+func (it *rottenIterator) pass(span kv.Span) bool {
+	if it.err == nil {
+		it.err = it.process.findRot(span)
+	}
+	return it.err == nil
+}
+
+func (it *rottenIterator) Prev() bool   { return it.SeekLT(it.Key()) }
 func (it *rottenIterator) Next() bool   { return it.SeekGE(spanOfKey(it.Key()).End) }
-func (it *rottenIterator) Close() error { return errors.Join(it.err, it.Iterator.Close()) }
+func (it *rottenIterator) Close() error { return errors.Join(it.err, it.ReversibleIterator.Close()) }
 
 func (p *process) saveCheckpoint() {
 	if p.sim.withCheckpoints {

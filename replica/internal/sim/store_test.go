@@ -75,7 +75,7 @@ func (it *iterator) moveTo(index int) bool {
 	it.index = index
 	clear(it.key)
 	clear(it.value)
-	if index >= len(it.items) {
+	if index < 0 || index >= len(it.items) {
 		return false
 	}
 	it.key = append(it.key[:0], it.items[index].key...)
@@ -88,6 +88,12 @@ func (it *iterator) SeekGE(key []byte) bool {
 	return it.moveTo(index)
 }
 
+func (it *iterator) SeekLT(key []byte) bool {
+	index, _ := it.items.search(key)
+	return it.moveTo(index - 1)
+}
+
+func (it *iterator) Prev() bool    { return it.moveTo(it.index - 1) }
 func (it *iterator) Next() bool    { return it.moveTo(it.index + 1) }
 func (it *iterator) Key() []byte   { return it.key }
 func (it *iterator) Value() []byte { return it.value }

@@ -237,19 +237,14 @@ func (c *client) randomClaim(key int) protocol.Read {
 func (c *client) readRange(a *attempt, key int, prefix string) protocol.Response {
 	table := c.keys[key].Table
 	start := pick(c.simulation, "", c.keys[key].Name)
-	response := c.read(key, protocol.Request{
-		Op: protocol.OpScan, Range: protocol.Range{Table: table, Prefix: prefix, Start: start, Limit: c.random.IntN(3)},
-	})
-	read := protocol.Read{
-		Key: protocol.Key{Table: table, Name: prefix}, IsRange: true, Start: start, Index: response.ReadIndex,
-	}
-	if response.More {
-		read.End = response.Records[len(response.Records)-1].Name
-	}
+	r := protocol.Range{Table: table, Prefix: prefix, Start: start, Reverse: c.chance(0.5), Limit: c.random.IntN(3)}
+	response := c.read(key, protocol.Request{Op: protocol.OpScan, Range: r})
+	read := r.ReadUntil(r.NextStart(&response))
+	read.Index = response.ReadIndex
 	a.Reads = append(a.Reads, read)
 	for _, other := range c.neighbors(key) {
 		k := c.keys[other]
-		if k.Table != table || k.Name < start || (read.End != "" && k.Name > read.End) {
+		if k.Table != table || k.Name < read.Start || (read.End != "" && k.Name >= read.End) {
 			continue
 		}
 		o := observation{key: other}
@@ -270,12 +265,13 @@ func (c *client) randomRange(key int) protocol.Range {
 func (c *client) scan(key int) {
 	r := c.randomRange(key)
 	r.Limit = c.random.IntN(5)
+	r.Reverse = c.chance(0.5)
 	for range 6 {
 		response := c.read(key, protocol.Request{Op: protocol.OpScan, Range: r})
 		if response.Status != protocol.StatusOK || !response.More {
 			return
 		}
-		r.Start = response.Records[len(response.Records)-1].Name + "\x00"
+		r.Start = r.NextStart(&response)
 	}
 }
 

@@ -3,7 +3,6 @@ package tablestate
 import (
 	"encoding/binary"
 	"fmt"
-	"maps"
 	"slices"
 	"strings"
 	"testing"
@@ -78,10 +77,10 @@ func (n *cachingNode) storedValues() map[string]string {
 func checkPage(t rapid.TB, op *Operation, values map[string]string) {
 	query := op.Request.Range
 	var got, want []string
-	for _, qualified := range slices.Sorted(maps.Keys(values)) {
+	for _, qualified := range sortedNames(values, query.Reverse) {
 		name := strings.TrimPrefix(qualified, format.QualifiedName("t", ""))
 		switch {
-		case !strings.HasPrefix(name, query.Prefix) || name < query.Start:
+		case !isInRange(name, query):
 		case query.KeysOnly:
 			want = append(want, name+"=")
 		default:
@@ -120,6 +119,7 @@ func (m *cacheMachine) scan(t *rapid.T) {
 	m.Submit(&Operation{Request: scanRequest(protocol.Range{
 		Prefix: rapid.SampledFrom([]string{"", "", "a", "\xff"}).Draw(t, "prefix"), Start: drawName(t, "start"),
 		Limit: rapid.IntRange(1, 4).Draw(t, "limit"), KeysOnly: rapid.Bool().Draw(t, "keysOnly"),
+		Reverse: rapid.Bool().Draw(t, "reverse"),
 	})})
 }
 
@@ -206,6 +206,29 @@ func TestRowCache_KeepsTheHeadOfAQueueInOneRow(t *testing.T) {
 	}
 	if rows := n.partitions[0].rows.Len(); rows > length+1 {
 		t.Errorf("the cache has %d rows for %d jobs", rows, length)
+	}
+}
+
+func TestRowCache_KeepsTheLatestRowsOfAGrowingHistory(t *testing.T) {
+	const length, page = 200, 5
+	n := newCachingNode(t, 1<<20)
+	row := func(i int) string { return fmt.Sprintf("{h}/%04d", i) }
+	for i := range length {
+		n.submit(n.setRequest(row(i), "row"))
+	}
+	latest := scanRequest(protocol.Range{Prefix: "{h}/", Reverse: true, Limit: page})
+	n.submit(latest)
+	if rows := n.partitions[0].rows.Len(); rows > page+prefetchPerBucket+2 {
+		t.Errorf("a page of %d rows has read %d", page, rows)
+	}
+	for i := length; i < 2*length; i++ {
+		n.submit(n.setRequest(row(i), "row"))
+		op := &Operation{Request: latest}
+		n.Submit(op)
+		if len(n.TakeEffects().Lookups) > 0 {
+			t.Fatalf("after row %d, the scan reads storage", i)
+		}
+		checkPage(t, op, n.storedValues())
 	}
 }
 

@@ -15,6 +15,19 @@ import (
 	"github.com/skshohagmiah/clusterkit/ring"
 )
 
+// isInRange is the model of the keys that a scan selects.
+func isInRange(name string, r protocol.Range) bool {
+	return strings.HasPrefix(name, r.Prefix) && (r.Start == "" || (name < r.Start) == r.Reverse)
+}
+
+func sortedNames[V any](values map[string]V, reverse bool) []string {
+	names := slices.Sorted(maps.Keys(values))
+	if reverse {
+		slices.Reverse(names)
+	}
+	return names
+}
+
 func TestScanLookup_PagesAgreeWithASortedModel(t *testing.T) {
 	names := rapid.StringOfN(rapid.SampledFrom([]rune("\x00abÿ")), 0, 4, -1)
 	sizes := rapid.SampledFrom([]int{0, 3, maxBufferedValueBytes, maxBufferedValueBytes + 1, 7, maxPageBytes / 3})
@@ -27,7 +40,7 @@ func TestScanLookup_PagesAgreeWithASortedModel(t *testing.T) {
 		partition, _ := l.Locate(ring.XXHash64, "a")
 		query := protocol.Range{
 			Table: "t", Prefix: rapid.SampledFrom([]string{"", "", "a", "\x00", "ab"}).Draw(t, "prefix"),
-			Start: rapid.OneOf(rapid.Just(""), names).Draw(t, "start"),
+			Start: rapid.OneOf(rapid.Just(""), names).Draw(t, "start"), Reverse: rapid.Bool().Draw(t, "reverse"),
 			Limit: rapid.IntRange(1, 20).Draw(t, "limit"), KeysOnly: rapid.Bool().Draw(t, "keysOnly"),
 		}
 		state := format.AppliedState{Revision: 9}
@@ -41,15 +54,16 @@ func TestScanLookup_PagesAgreeWithASortedModel(t *testing.T) {
 			if query.KeysOnly {
 				r.Value = nil
 			}
-			if owner == partition && strings.HasPrefix(name, query.Prefix) && name >= query.Start {
+			if owner == partition && isInRange(name, query) {
 				model[name] = r
 			}
 		}
 
-		remaining := slices.Sorted(maps.Keys(model))
+		remaining := sortedNames(model, query.Reverse)
 		for more := true; more; {
 			s := newScanLookup(query)
-			s.prefetchEnd = rapid.SampledFrom([]string{"", format.QualifiedName("t", "b"), "u"}).Draw(t, "prefetchEnd")
+			bound := rapid.SampledFrom([]string{"", format.QualifiedName("t", "b"), "u"}).Draw(t, "prefetch")
+			s.prefetch, _ = s.names.Divide(bound, query.Reverse)
 			s.span = l.Span(partition)
 			s.stateKey = l.StateKey(partition)
 			s.firstOrdinal, s.lastOrdinal = l.Ordinals(partition)
@@ -69,7 +83,7 @@ func TestScanLookup_PagesAgreeWithASortedModel(t *testing.T) {
 					t.Fatalf("got %q at %d, want %q at %d", got.Name, got.Revision, name, model[name].Revision)
 				}
 				size += len(got.Name) + len(got.Value)
-				query.Start = name + "\x00"
+				query.Start = query.StartAfter(name)
 			}
 			more = len(remaining) > 0
 			if full := len(s.records) == query.Limit || size >= maxPageBytes; s.more != more || (more && !full) {

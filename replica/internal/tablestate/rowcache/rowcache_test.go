@@ -21,6 +21,14 @@ func put(name, value string) format.Change {
 	return change
 }
 
+func firstRow(set *Set, names NameRange) (first *Row) {
+	set.Scan(names, false, func(r *Row) bool {
+		first = r
+		return false
+	})
+	return first
+}
+
 func TestSet_KeepsDeletedKeysInOneRow(t *testing.T) {
 	name := func(key string) string { return format.QualifiedName("t", key) }
 	cache := New(1 << 20)
@@ -30,11 +38,11 @@ func TestSet_KeepsDeletedKeysInOneRow(t *testing.T) {
 	set.PutRange(jobs, []NamedRecord{{name("jobs/9001"), record}, {name("jobs/9002"), record}}, false)
 
 	set.Apply(put("jobs/9001", ""))
-	if head, _ := set.FirstRecord(jobs); head == nil || head.Name != name("jobs/9002") || set.Len() != 2 {
+	if head := firstRow(set, jobs); head == nil || head.Name != name("jobs/9002") || set.Len() != 2 {
 		t.Errorf("the head is %+v in %d rows, want job 9002 in 2 rows", head, set.Len())
 	}
 	set.Apply(put("jobs/0001", "urgent"))
-	if head, _ := set.FirstRecord(jobs); head == nil || string(head.Value) != "urgent" {
+	if head := firstRow(set, jobs); head == nil || string(head.Value) != "urgent" {
 		t.Errorf("the head is %+v, want the job that was put into the empty range", head)
 	}
 	if err := cache.Check(map[string]string{name("jobs/0001"): "urgent", name("jobs/9002"): "job"}); err != nil {
