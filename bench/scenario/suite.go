@@ -52,6 +52,12 @@ var suiteHeadlines = []string{
 	"read, 64 callers: throughput",
 	"read, 64 callers: p99",
 	"read, 1 caller: p50",
+	scanInNode + scanSpeedupMetric,
+	scanInNode + scanPagesMetric,
+	scanInNode + scanWrittenPageMetric,
+	scanInClient + scanSpeedupMetric,
+	scanInClient + scanPagesMetric,
+	scanInClient + scanWrittenPageMetric,
 	storeInsideMetric,
 	storeOverHTTPMetric,
 	system.RollingRestartMetric,
@@ -70,6 +76,7 @@ func suiteSteps(peers Peers) []string {
 		"run " + systems(peers.Faults) + " -workload write -rate 2000 -fault kill,pause -duration 4500ms",
 		"slow -system table",
 		"run " + systems(peers.Loads) + " -workload write,read -keys 100000 -callers 1,4,16,64,256 -duration 3s",
+		"scan -runs 3",
 		"store -rounds 2 -duration 1s",
 	}
 }
@@ -97,7 +104,7 @@ func runSuite(ctx context.Context, env *command.Env, steps []string, invoke func
 func suiteCommand(peers Peers) command.Command {
 	return command.Command{
 		Name:    "suite",
-		Summary: "report on failovers, lookups, formation, joins, the hook, a slow node, loads and own stores",
+		Summary: "report on failovers, lookups, formation, joins, the hook, a slow node, loads, scans and own stores",
 		Setup: func(flags command.Flags) command.Run {
 			if html := flags.Lookup("html"); html.Value.String() == "" {
 				root, _ := cluster.Root() // Outside a checkout, the path is relative to the working directory.

@@ -3,7 +3,6 @@ package system
 import (
 	"context"
 	"encoding/json"
-	"errors"
 	"net/http"
 	"strconv"
 	"time"
@@ -43,23 +42,14 @@ func lookupHandler(ck *clusterkit.ClusterKit, table *replica.Table[string]) http
 func timeLocalLookups(
 	ctx context.Context, ck *clusterkit.ClusterKit, table *replica.Table[string],
 ) (costs LookupCosts, err error) {
-	lookUp := func(key string) error {
-		p, err := ck.GetPartition(key)
-		if err == nil && !ck.IsPrimary(p) {
-			return clusterkit.ErrNotPrimary
-		}
-		return err
-	}
-	key := ""
-	for i := range 1000 {
-		if key = "lookup-key-" + strconv.Itoa(10_000+i); lookUp(key) == nil { // 16 bytes
-			break
-		}
-	}
-	if err := errors.Join(lookUp(key), table.Set(ctx, key, workload.Value(0, 100))); err != nil {
+	key, err := ownedKey(ck, "lookup-key-") // 16 bytes
+	if err != nil {
 		return costs, err
 	}
-	if costs.Lookup, err = timeCalls(func() error { return lookUp(key) }); err != nil {
+	if err := table.Set(ctx, key, workload.Value(0, 100)); err != nil {
+		return costs, err
+	}
+	if costs.Lookup, err = timeCalls(func() error { return requirePrimary(ck, key) }); err != nil {
 		return costs, err
 	}
 	costs.CachedGet, err = timeCalls(func() error {
@@ -67,6 +57,25 @@ func timeLocalLookups(
 		return err
 	})
 	return costs, err
+}
+
+func requirePrimary(ck *clusterkit.ClusterKit, key string) error {
+	p, err := ck.GetPartition(key)
+	if err == nil && !ck.IsPrimary(p) {
+		return clusterkit.ErrNotPrimary
+	}
+	return err
+}
+
+// ownedKey returns a key whose primary is this node. It consists of the prefix and five digits.
+func ownedKey(ck *clusterkit.ClusterKit, prefix string) (key string, err error) {
+	for i := range 1000 {
+		key = prefix + strconv.Itoa(10_000+i)
+		if err = requirePrimary(ck, key); err == nil {
+			break
+		}
+	}
+	return key, err
 }
 
 // timeCalls returns the mean duration of a call in nanoseconds.

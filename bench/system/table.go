@@ -73,7 +73,11 @@ func secureTable(name string, hasSecret bool) cluster.System {
 
 func tableSystem(name, durability string, options clusterkit.Options, dial dialFunc) cluster.System {
 	declare := func(ck *clusterkit.ClusterKit) http.Handler {
-		return lookupHandler(ck, replica.New[string](ck, tableName, replica.Options{}))
+		table := replica.New[string](ck, tableName, replica.Options{})
+		mux := http.NewServeMux()
+		mux.Handle("/", lookupHandler(ck, table))
+		mux.Handle(scanPath, scanHandler(ck, table))
+		return mux
 	}
 	return embedded(cluster.System{
 		Name:         name,
