@@ -336,7 +336,8 @@ func TestTxnScan_ConflictsWithPhantomsInTheFetchedRange(t *testing.T) {
 			runs := 0
 			err := app.transact(ctx, tag, func(txn *Txn) error {
 				runs++
-				found := scanInTxn(app.accounts.In(txn), base+"/", After(base+test.after), Limit(test.limit), test.order)
+				options := []ScanOption{After(base + test.after), Limit(test.limit), test.order}
+				found := scanInTxn(app.accounts.In(txn), base+"/", options...)
 				if runs == 1 {
 					expectTxnError(t, "Set", app.accounts.Set(ctx, base+test.inserted, 1), nil)
 				}
