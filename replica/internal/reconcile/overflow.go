@@ -143,10 +143,8 @@ func (f *follower) refill(id overflowID, keys keyRange) {
 		if err != nil {
 			return
 		}
-		more = page.More && page.NextStart() <= keys.last
-		if more {
-			request.Range.Start = page.NextStart()
-		}
+		request.Range.Start = request.Range.NextStart(&page)
+		more = page.More && request.Range.Start <= keys.last
 		f.queueFromOverflow(id, slices.DeleteFunc(page.Records, isOutside))
 	}
 }

@@ -139,6 +139,8 @@ type iterator struct {
 	moves      int64
 	key, value []byte
 	err        error
+	// mustSeekBack means that searchFromBelow has found the current key. Pebble's Prev would fail again from there.
+	mustSeekBack bool
 }
 
 var _ kv.SkippingIterator = (*iterator)(nil)
@@ -175,22 +177,32 @@ func (it *iterator) Scan(span kv.Span, visit salvage.Visitor) error {
 	return it.err
 }
 
-// move runs a step that starts at the key from.
+// move runs a forward step that starts at the key from.
 func (it *iterator) move(from []byte, step func() bool) bool {
-	if it.err != nil || it.iter == nil {
-		return false
-	}
-	it.err = it.db.beginCall()
-	if it.err != nil {
+	if !it.beginMove() {
 		return false
 	}
 	defer it.db.calls.Done()
-	it.moves++
 	valid := step()
 	if it.iter.Error() != nil || !it.damage.IsEmpty() {
 		it.err = it.checkStep(from, valid)
 	}
-	if !valid || it.err != nil {
+	return valid && it.copyEntry()
+}
+
+// beginMove reports whether the iterator can move. If so, the caller must call db.calls.Done.
+func (it *iterator) beginMove() bool {
+	if it.err != nil || it.iter == nil {
+		return false
+	}
+	it.moves++
+	it.err = it.db.beginCall()
+	return it.err == nil
+}
+
+// copyEntry copies the entry at which a step has arrived, and reports whether the iterator has had no error.
+func (it *iterator) copyEntry() bool {
+	if it.err != nil {
 		return false
 	}
 	it.key = append(it.key[:0], it.iter.Key()...)
