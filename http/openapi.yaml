@@ -521,7 +521,7 @@ paths:
     parameters:
       - {name: table, in: path, required: true, schema: {type: string}}
       - {name: key, in: query, schema: {type: string}, description: Selects one key}
-      - {name: If-Match, in: header, schema: {type: string}, description: The ETag that the key must still have}
+      - {name: If-Match, in: header, schema: {type: string}, description: "The ETag that the key must still have. With *, the key must exist"}
       - {name: If-None-Match, in: header, schema: {type: string}, description: "With *, the key must not exist"}
       - name: Idempotency-Key
         in: header

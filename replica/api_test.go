@@ -68,6 +68,9 @@ func TestTable_ChecksConditions(t *testing.T) {
 				_, err := a.numbers.Update(l.ctx, key, incrementNumber, options...)
 				return err
 			},
+			"method": func(key string, options ...WriteOption) error {
+				return errorOfCall(a.add(l.ctx, key, 1, options...))
+			},
 		}
 		for key, write := range writes {
 			var first, second, deleted, third uint64
@@ -128,9 +131,10 @@ func TestTable_RefusesBadInputWithoutEffect(t *testing.T) {
 				state.SetTTL(-1)
 				return nil
 			})),
-			errorOfCall(a.add(l.ctx, "key", 1, IfAbsent())),
+			errorOfCall(a.add(l.ctx, "key", 1, IfAbsent(), IfExists())),
 			errorOfCall(a.add(l.ctx, "key", 1, WithTTL(time.Second))),
 			a.numbers.SetMany(l.ctx, map[string]int{"key": 1}, IfAbsent()),
+			a.numbers.SetMany(l.ctx, map[string]int{"key": 1}, IfExists()),
 		} {
 			wantError(l.T, err, ErrInvalid)
 		}

@@ -44,7 +44,7 @@ var (
 const (
 	// ErrNotFound means that the key does not exist.
 	ErrNotFound = tableerr.ErrNotFound
-	// ErrConditionFailed means that the condition of IfAbsent or IfRevision does not hold.
+	// ErrConditionFailed means that the condition of IfAbsent, IfExists or IfRevision does not hold.
 	ErrConditionFailed = tableerr.ErrConditionFailed
 	// ErrTooLarge means that a key, value or request exceeds a limit. The message names it.
 	ErrTooLarge = tableerr.ErrTooLarge

@@ -2,6 +2,7 @@ package replica_test
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"time"
 
@@ -32,17 +33,17 @@ func declareGames(node *clusterkit.ClusterKit) (*replica.Table[Game], replica.Ca
 		if wait := time.Until(game.Deadline); wait > 0 {
 			return wait, nil
 		}
-		_, err = timeOut(ctx, key, game.Deadline)
+		_, err = timeOut(ctx, key, game.Deadline, replica.IfExists()) // Do not bring back a deleted game.
+		if errors.Is(err, replica.ErrConditionFailed) {
+			return 0, nil
+		}
 		return 0, err
 	})
 	return games, startTurn
 }
 
 // timeOut takes effect once for a deadline, however often it is called. It reports whether this call did.
-func (g *Game) timeOut(state *replica.KeyState, deadline time.Time) (bool, error) {
-	if !state.Exists() {
-		state.Delete() // Do not bring back a deleted game.
-	}
+func (g *Game) timeOut(_ *replica.KeyState, deadline time.Time) (bool, error) {
 	if !g.Deadline.Equal(deadline) {
 		return false, nil // The timer has fired, or a player has moved just in time.
 	}

@@ -99,6 +99,14 @@ func TestWriteOptions_RefuseContradictoryConditions(t *testing.T) {
 		{[]WriteOption{IfRevision(7), IfRevision(8)}, ErrInvalid},
 		{[]WriteOption{IfRevision(7), IfRevision(7)}, nil},
 		{[]WriteOption{IfAbsent(), IfRevision(0)}, nil},
+		{[]WriteOption{IfExists(), IfAbsent()}, ErrInvalid},
+		{[]WriteOption{IfAbsent(), IfExists()}, ErrInvalid},
+		{[]WriteOption{IfExists(), IfRevision(0)}, ErrInvalid},
+		{[]WriteOption{IfRevision(0), IfExists()}, ErrInvalid},
+		{[]WriteOption{IfRevision(7), IfExists(), IfRevision(8)}, ErrInvalid},
+		{[]WriteOption{IfExists(), IfExists()}, nil},
+		{[]WriteOption{IfExists(), IfRevision(7)}, nil},
+		{[]WriteOption{IfRevision(7), IfExists()}, nil},
 	} {
 		if err := collectWriteOptions(test.options).Err; !errors.Is(err, test.want) {
 			t.Errorf("case %d: got the error %v, want %v", i, err, test.want)

@@ -11,7 +11,8 @@ import (
 //	mux.Handle("/carts/", http.StripPrefix("/carts/", carts))
 //
 // GET returns the value, with its revision as the ETag. PUT and DELETE honor If-Match, If-None-Match and
-// Idempotency-Key. A PUT works like Update: it keeps the key's TTL setting and the fields that V lacks, and it
+// Idempotency-Key. "If-Match: *" is [IfExists], and "If-None-Match: *" is [IfAbsent].
+// A PUT works like Update: it keeps the key's TTL setting and the fields that V lacks, and it
 // refuses to erase data that GET does not show. A field of V that the body omits becomes zero. The empty path lists,
 // watches or deletes the keys with a prefix. Status 504 means that the outcome is unknown, and any other error means
 // that the request had no effect.

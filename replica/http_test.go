@@ -153,6 +153,7 @@ func TestServeHTTP_RefusesBadRequestsWithoutEffect(t *testing.T) {
 		shop.expect(t, 200, "", "HEAD /orders/{a}", "")
 		shop.expect(t, 404, "not_found", "GET /orders/missing", "")
 		shop.expect(t, 412, "condition_failed", "PUT /orders/missing", `""`, "If-Match: *")
+		shop.expect(t, 412, "condition_failed", "DELETE /orders/missing", "", "If-Match: *")
 		for _, header := range []string{`If-Match: "1"`, "If-Match: ", "If-Match: W/" + etag, "If-None-Match: *"} {
 			shop.expect(t, 412, "condition_failed", "PUT /orders/{a}", `""`, header)
 			shop.expect(t, 412, "condition_failed", "DELETE /orders/{a}", "", header)
@@ -195,6 +196,8 @@ func TestServeHTTP_RefusesBadRequestsWithoutEffect(t *testing.T) {
 			body := transaction(`],"conditions":[{"table":"orders","key":"{a}",` + condition + "}")
 			shop.expect(t, 412, "condition_failed", "POST /transactions", body)
 		}
+		ifExists := transaction(`],"conditions":[{"table":"orders","key":"{a}missing","exists":true}`)
+		shop.expect(t, 412, "condition_failed", "POST /transactions", ifExists)
 		shop.expect(t, 400, "Content-Type", "POST /transactions", transaction(""), "Content-Type: text/plain")
 		shop.expect(t, 204, "", "DELETE /orders/{a}", "", `If-Match: "1", `+etag)
 		shop.expect(t, 404, "not_found", "GET /orders/{a}", "")

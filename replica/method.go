@@ -12,8 +12,8 @@ import (
 	"github.com/skshohagmiah/clusterkit/replica/internal/tableerr"
 )
 
-// Call calls a method on a key; see [Method]. It may be called concurrently. The options may be
-// [WithIdempotencyKey] and [ReturnRevision]. Any other option is [ErrInvalid].
+// Call calls a method on a key; see [Method]. It may be called concurrently. The options are those of
+// [Table.Update], except that [WithTTL] is [ErrInvalid]. If a condition does not hold, the method does not run.
 //
 // The errors are those of Update, and [ErrUnknownMethod]. The error is [ErrAlreadyApplied] if the method has
 // succeeded and R cannot hold its result. An error of the method keeps the first 64 KiB of its text. Of the

@@ -171,6 +171,13 @@ func IfAbsent() WriteOption {
 	return WriteOption{func(o *rawtable.WriteOptions) { o.SetCondition(protocol.IfAbsent, 0) }}
 }
 
+// IfExists makes the write fail with ErrConditionFailed if the key does not exist or has expired. Pass it to a write
+// that follows a read or runs in a Reconcile function, so that it cannot bring back a key that was deleted meanwhile.
+// It does not notice that a key was deleted and created again; IfRevision does.
+func IfExists() WriteOption {
+	return WriteOption{func(o *rawtable.WriteOptions) { o.SetCondition(protocol.IfExists, 0) }}
+}
+
 // IfRevision makes the write fail with ErrConditionFailed unless the key has the given Entry.Revision.
 // A revision of 0 requires that the key does not exist. Two conditions that contradict each other are ErrInvalid.
 func IfRevision(revision uint64) WriteOption {

@@ -26,7 +26,8 @@ import (
 // So f sees every value at least once unless a newer one replaces it first, and f must be idempotent. It is
 // not called for a deleted or expired key. To undo something, record that in the value, and delete the key
 // when the work is done. Reading the values that change slows a busy table, so keep rare work, such as timers, in a
-// table of its own.
+// table of its own, and change both tables in one transaction, or a crash between the two writes loses the timer.
+// A key may be deleted while f runs, so write it with [IfExists].
 //
 // A node makes one call at a time per key, and up to 64 per table. Blocked calls delay nothing but the other
 // keys of the table, and those only at that limit. Stop waits up to 5 s for the running calls.

@@ -90,7 +90,7 @@ func TestTimerExample_LateCallHasNoEffect(t *testing.T) {
 		timeOut := replica.Method(games, "time-out", (*Game).timeOut)
 		expectFired := func(key string, deadline time.Time, want bool) {
 			t.Helper()
-			if fired, err := timeOut(t.Context(), key, deadline); err != nil || fired != want {
+			if fired, err := timeOut(t.Context(), key, deadline, replica.IfExists()); err != nil || fired != want {
 				t.Errorf("timeOut = %t, %v, want %t", fired, err, want)
 			}
 		}
@@ -101,7 +101,10 @@ func TestTimerExample_LateCallHasNoEffect(t *testing.T) {
 		expectFired("game", current, false)
 		c.App(0).expectLostTurns(t, "game", 1)
 
-		expectFired("deleted", current, false)
+		_, err = timeOut(t.Context(), "deleted", current, replica.IfExists())
+		if !errors.Is(err, replica.ErrConditionFailed) {
+			t.Errorf("timeOut of a deleted game = %v, want ErrConditionFailed", err)
+		}
 		if _, err := games.Get(t.Context(), "deleted"); !errors.Is(err, replica.ErrNotFound) {
 			t.Errorf("Get of a deleted game = %v, want ErrNotFound", err)
 		}

@@ -125,8 +125,8 @@ func (v TxnTable[V]) GetMany(keys ...string) (map[string]V, error) {
 	return values, nil
 }
 
-// Set stores a value when the transaction commits. The options may be [WithTTL], [IfAbsent] and [IfRevision].
-// A condition reads the key, and Set returns [ErrConditionFailed] immediately if it does not hold.
+// Set stores a value when the transaction commits. The options may be [WithTTL], [IfAbsent], [IfExists] and
+// [IfRevision]. A condition reads the key, and Set returns [ErrConditionFailed] immediately if it does not hold.
 //
 // If the transaction has read the key, Set preserves the fields of the stored value that V lacks, like Update.
 func (v TxnTable[V]) Set(key string, value V, options ...WriteOption) error {

@@ -68,8 +68,9 @@ func modify[V any](
 }
 
 // Update changes the value of a key atomically, and returns the new value. If the key does not exist,
-// f starts with the zero value. If f returns an error or panics, nothing changes, and Update returns that
-// error or [ErrPanicked]. Fields of the stored value that V lacks are preserved.
+// f starts with the zero value, and Update creates the key; [IfExists] prevents that. If f returns an error or panics,
+// nothing changes, and Update returns that error or [ErrPanicked]. Fields of the stored value that V lacks are
+// preserved.
 //
 // The function runs on the calling goroutine. It runs again if another write was first, and it may see a
 // value that is never committed. It must therefore have no effect other than on its arguments. It should be
@@ -80,7 +81,7 @@ func modify[V any](
 // Each change still has its own revision and its own event in WatchPrefix. A call with [ReturnRevision] ends
 // such a write. If ctx is done before f returns, nothing changes, and the error is [ErrUnavailable].
 //
-// The options may be [WithTTL], [IfAbsent], [IfRevision], [WithIdempotencyKey] and [ReturnRevision].
+// The options may be [WithTTL], [IfAbsent], [IfExists], [IfRevision], [WithIdempotencyKey] and [ReturnRevision].
 // If a condition does not hold, f does not run. KeyState.SetTTL overrides WithTTL.
 func (t *Table[V]) Update(
 	ctx context.Context, key string, f func(value *V, state *KeyState) error, options ...WriteOption,

@@ -219,6 +219,7 @@ type tableDeleteCmd struct {
 	Name       string `arg:"" name:"key" optional:"" help:"Key to delete."`
 	Prefix     string `help:"Delete all keys with this prefix."`
 	All        bool   `help:"Delete all keys of the table."`
+	IfExists   bool   `help:"Fail if the key does not exist."`
 	IfRevision uint64 `placeholder:"REVISION" help:"Delete the key only if it has this revision."`
 }
 
@@ -240,8 +241,8 @@ func (c *tableDeleteCmd) Validate() error {
 	if selectors != 1 {
 		return errors.New("give exactly one of a key, a --prefix that is not empty, and --all")
 	}
-	if c.IfRevision != 0 && c.Name == "" {
-		return errors.New("--if-revision applies to one key: remove --prefix and --all")
+	if (c.IfExists || c.IfRevision != 0) && c.Name == "" {
+		return errors.New("--if-exists and --if-revision apply to one key: remove --prefix and --all")
 	}
 	return nil
 }
@@ -252,10 +253,17 @@ func (c *tableDeleteCmd) Run(e *env) error {
 		return c.deleteMany(e)
 	}
 	header := http.Header{}
-	if c.IfRevision != 0 {
+	switch {
+	case c.IfRevision != 0:
 		header.Set("If-Match", entityTag(c.IfRevision))
+	case c.IfExists:
+		header.Set("If-Match", "*")
 	}
-	if _, err := c.call(e.ctx, http.MethodDelete, url.Values{"key": {c.Name}}, nil, header, nil); err != nil {
+	_, err := c.call(e.ctx, http.MethodDelete, url.Values{"key": {c.Name}}, nil, header, nil)
+	if header.Get("If-Match") == "*" && hasErrorCode(err, "condition_failed") {
+		return missingKeyError(c.Name)
+	}
+	if err != nil {
 		return explainWriteError(err)
 	}
 	if c.wantsJSON() {

@@ -32,8 +32,9 @@ type tablePutCmd struct {
 	File       string         `short:"f" placeholder:"FILE" help:"Read the value from a file, or from standard input if FILE is -."`
 	TTL        *time.Duration `name:"ttl" placeholder:"DURATION" help:"Time until the key expires, or 0 for never. Default: the key's setting, or the table's."`
 	Replace    bool           `help:"Allow the value to omit fields that the stored value has, which erases them."`
-	IfAbsent   bool           `xor:"condition" help:"Write only if the key does not exist."`
-	IfRevision uint64         `xor:"condition" placeholder:"REVISION" help:"Write only if the key has this revision."`
+	IfAbsent   bool           `xor:"existence,revision" help:"Write only if the key does not exist."`
+	IfExists   bool           `xor:"existence" help:"Write only if the key exists."`
+	IfRevision uint64         `xor:"revision" placeholder:"REVISION" help:"Write only if the key has this revision."`
 }
 
 // Help implements kong.HelpProvider.
@@ -113,15 +114,21 @@ func (c *tablePutCmd) put(ctx context.Context, input []byte) error {
 			return err
 		}
 	}
+	if checksFields && stored == nil && c.IfExists {
+		// A write could find a key that was created since the read, and erase fields that nobody has checked.
+		return missingKeyError(c.Name)
+	}
 
 	header := http.Header{"Content-Type": {"application/json"}}
 	switch {
 	case c.IfRevision != 0:
 		header.Set("If-Match", entityTag(c.IfRevision))
-	case c.IfAbsent, checksFields && stored == nil:
-		header.Set("If-None-Match", "*")
-	case checksFields:
+	case checksFields && stored != nil:
 		header.Set("If-Match", entityTag(stored.Revision))
+	case c.IfExists:
+		header.Set("If-Match", "*")
+	case c.IfAbsent, checksFields:
+		header.Set("If-None-Match", "*")
 	}
 	query := url.Values{"key": {c.Name}}
 	if c.TTL != nil {
@@ -135,8 +142,15 @@ func (c *tablePutCmd) put(ctx context.Context, input []byte) error {
 		return fmt.Errorf("the key %q exists: nothing was written", c.Name)
 	case c.IfRevision != 0:
 		return fmt.Errorf("the key %q does not have revision %d: nothing was written", c.Name, c.IfRevision)
+	case c.IfExists && !checksFields:
+		return missingKeyError(c.Name)
 	}
 	return errKeyChanged
+}
+
+// missingKeyError is the error of a write whose --if-exists does not hold.
+func missingKeyError(key string) error {
+	return fmt.Errorf("the key %q does not exist: nothing was changed", key)
 }
 
 // encodeValue returns the JSON form of the user's input.

@@ -18,6 +18,7 @@ package main
 import (
 	"cmp"
 	"context"
+	"errors"
 	"log"
 	"net/http"
 	"os"
@@ -72,15 +73,16 @@ func schedule(ck *clusterkit.ClusterKit, work workFunc) *replica.Table[job] {
 		if err := work(ctx, name, j.Run); err != nil {
 			return 0, err
 		}
-		_, err = jobs.Update(ctx, name, func(current *job, state *replica.KeyState) error {
-			if !state.Exists() {
-				state.Delete() // a client removed the job during the run
-			} else if current.Run == j.Run { // otherwise a client replaced it
+		_, err = jobs.Update(ctx, name, func(current *job, _ *replica.KeyState) error {
+			if current.Run == j.Run { // otherwise a client replaced it
 				current.Next = j.Next.Add(time.Since(j.Next).Truncate(j.Every) + j.Every)
 				current.Run++
 			}
 			return nil
-		})
+		}, replica.IfExists())
+		if errors.Is(err, replica.ErrConditionFailed) {
+			return 0, nil // a client removed the job during the run
+		}
 		return 0, err
 	})
 	return jobs

@@ -37,8 +37,6 @@ const (
 	sessionTTL = 30 * time.Minute
 )
 
-var errNotLoggedIn = errors.New("not logged in: log in first")
-
 // session is the state of one login.
 type session struct {
 	User   string
@@ -82,16 +80,13 @@ func routes(sessions *replica.Table[session]) http.Handler {
 		http.SetCookie(w, &cookie)
 	})
 	mux.HandleFunc("GET /{$}", func(w http.ResponseWriter, r *http.Request) {
-		updated, err := sessions.Update(r.Context(), sessionID(r), func(s *session, state *replica.KeyState) error {
-			if !state.Exists() {
-				return errNotLoggedIn // an error aborts the update, so no session is created
-			}
+		updated, err := sessions.Update(r.Context(), sessionID(r), func(s *session, _ *replica.KeyState) error {
 			s.Visits++
 			return nil
-		})
+		}, replica.IfExists()) // Otherwise Update would create a session for any cookie.
 		switch {
-		case errors.Is(err, errNotLoggedIn):
-			http.Error(w, err.Error(), http.StatusUnauthorized)
+		case errors.Is(err, replica.ErrConditionFailed):
+			http.Error(w, "not logged in: log in first", http.StatusUnauthorized)
 		case err != nil:
 			http.Error(w, err.Error(), http.StatusServiceUnavailable)
 		default:

@@ -3,6 +3,7 @@ package combiner
 import (
 	"context"
 	"errors"
+	"fmt"
 	"slices"
 	"sync"
 	"time"
@@ -14,6 +15,7 @@ import (
 	"github.com/skshohagmiah/clusterkit/replica/internal/policy"
 	"github.com/skshohagmiah/clusterkit/replica/internal/protocol"
 	"github.com/skshohagmiah/clusterkit/replica/internal/router"
+	"github.com/skshohagmiah/clusterkit/replica/internal/tableerr"
 	"github.com/skshohagmiah/clusterkit/replica/internal/tracing"
 )
 
@@ -68,6 +70,20 @@ func (s *State) Set(value []byte, ttl time.Duration) {
 
 // Delete removes the key.
 func (s *State) Delete() { *s = State{Seq: s.Seq, Clock: s.Clock, Shared: s.Shared} }
+
+// Check returns ErrConditionFailed unless the key meets a condition. The revision is as in protocol.Mutation.
+func (s *State) Check(condition protocol.Condition, revision uint64) error {
+	wantsAbsent := condition == protocol.IfAbsent || (condition == protocol.IfRevision && revision == 0)
+	switch {
+	case wantsAbsent && s.Exists:
+		return fmt.Errorf("%w: the key exists", tableerr.ErrConditionFailed)
+	case condition == protocol.IfExists && !s.Exists:
+		return fmt.Errorf("%w: the key does not exist", tableerr.ErrConditionFailed)
+	case condition == protocol.IfRevision && s.Revision != revision:
+		return fmt.Errorf("%w: the key does not have revision %d", tableerr.ErrConditionFailed, revision)
+	}
+	return nil
+}
 
 // stage is the progress of a modification.
 type stage uint8

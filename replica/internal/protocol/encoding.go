@@ -73,6 +73,8 @@ func (r *Request) AppendTo(b []byte) []byte {
 		b = wire.AppendBytes(b, r.Method.Argument)
 		b = wire.AppendBool(b, r.Method.NeedsRevision)
 		b = wire.AppendBytes(b, r.Method.Codecs)
+		b = append(b, byte(r.Method.Condition))
+		b = wire.AppendUint(b, r.Method.Revision)
 	}
 	return b
 }
@@ -128,6 +130,8 @@ func (r *Request) Decode(b []byte) error {
 		fallthrough
 	case OpQuery, OpWatchQuery:
 		r.Method = Method{Name: d.Text(), Argument: d.Bytes(), NeedsRevision: d.Bool(), Codecs: d.Text()}
+		r.Method.Condition = Condition(d.Byte())
+		r.Method.Revision = d.Uint()
 	}
 	return d.Finish()
 }

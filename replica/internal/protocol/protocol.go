@@ -192,6 +192,10 @@ type Method struct {
 	// Codecs, unless it is empty, names the caller's codecs for the argument and the result. They must be the
 	// node's, because the bytes of one codec can be a different value in another.
 	Codecs string
+	// Condition and Revision are as in Mutation. If the condition does not hold, the method does not run.
+	// A query ignores them.
+	Condition Condition
+	Revision  uint64
 }
 
 // Write is an atomic change to one partition. Without mutations it only validates Reads.
@@ -283,7 +287,7 @@ type Read struct {
 	Index uint64
 }
 
-// Condition is a precondition of a mutation.
+// Condition is a precondition of a mutation or a method.
 type Condition uint8
 
 // The conditions.
@@ -291,6 +295,7 @@ const (
 	Always     Condition = iota
 	IfAbsent             // the key does not exist
 	IfRevision           // the key has Mutation.Revision, where 0 means absent
+	IfExists             // the key exists
 )
 
 // Mutation sets or deletes one key.

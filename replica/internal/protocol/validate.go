@@ -111,6 +111,7 @@ func (r *Request) Validate() *Error {
 		return firstError(
 			r.requireOneKey(),
 			r.Write.validate(),
+			r.Method.Condition.validate(),
 			checkLimit("the size of the argument in bytes", len(r.Method.Argument), MaxValueBytes),
 		)
 	}
@@ -132,6 +133,13 @@ func (k Key) validate() *Error {
 		checkLimit("the length of the table name", len(k.Table), MaxTableBytes),
 		checkLimit("the length of the key", len(k.Name), MaxKeyBytes),
 	)
+}
+
+func (c Condition) validate() *Error {
+	if c > IfExists {
+		return invalid("unknown condition %d: upgrade this node", c)
+	}
+	return nil
 }
 
 func (w *Write) validate() *Error {
@@ -195,11 +203,9 @@ func (w *Write) validateMutations() *Error {
 		if err := firstError(
 			m.Key.validate(),
 			checkLimit("the size of the value in bytes", len(m.Value), MaxValueBytes),
+			m.Condition.validate(),
 		); err != nil {
 			return err
-		}
-		if m.Condition > IfRevision {
-			return invalid("unknown condition %d: upgrade this node", m.Condition)
 		}
 		if m.TTL < NoTTL || m.TTL > MaxTTL || m.Remaining < 0 || m.Remaining > MaxTTL {
 			return invalid("the TTL is negative or above 100 years")

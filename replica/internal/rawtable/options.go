@@ -10,7 +10,6 @@ import (
 
 	"github.com/cespare/xxhash/v2"
 
-	"github.com/skshohagmiah/clusterkit/replica/internal/combiner"
 	"github.com/skshohagmiah/clusterkit/replica/internal/protocol"
 	"github.com/skshohagmiah/clusterkit/replica/internal/tableerr"
 )
@@ -35,14 +34,25 @@ type WriteOptions struct {
 	idempotencyKey string
 }
 
-// SetCondition requires that the key has the revision, where 0 means absent.
+// SetCondition adds a condition to those that are set. The revision is as in protocol.Mutation.
 func (o *WriteOptions) SetCondition(condition protocol.Condition, revision uint64) {
-	if o.condition != protocol.Always && o.revision != revision {
+	switch {
+	case o.condition == protocol.Always, implies(condition, revision, o.condition, o.revision):
+		o.condition = condition
+		o.revision = revision
+	case !implies(o.condition, o.revision, condition, revision):
 		o.Err = errors.Join(o.Err, fmt.Errorf("%w: two conditions contradict each other: pass only one",
 			tableerr.ErrInvalid))
 	}
-	o.condition = condition
-	o.revision = revision
+}
+
+// implies reports whether every key that meets the condition a also meets b. Neither may be protocol.Always.
+// If neither of two conditions implies the other, no key meets both.
+func implies(a protocol.Condition, revisionOfA uint64, b protocol.Condition, revisionOfB uint64) bool {
+	if b == protocol.IfExists {
+		return a == protocol.IfExists || revisionOfA != 0
+	}
+	return a != protocol.IfExists && revisionOfA == revisionOfB
 }
 
 // SetTTL gives the key its own TTL, where 0 means none.
@@ -80,18 +90,6 @@ func (o *WriteOptions) setRevision(revision uint64) {
 	if o.RevisionOut != nil {
 		*o.RevisionOut = revision
 	}
-}
-
-// checkCondition evaluates IfAbsent and IfRevision in the caller, for an Update or a transaction.
-func (o *WriteOptions) checkCondition(state *combiner.State) error {
-	wantsAbsent := o.condition == protocol.IfAbsent || (o.condition == protocol.IfRevision && o.revision == 0)
-	switch {
-	case wantsAbsent && state.Exists:
-		return fmt.Errorf("%w: the key exists", tableerr.ErrConditionFailed)
-	case o.condition == protocol.IfRevision && state.Revision != o.revision:
-		return fmt.Errorf("%w: the key does not have revision %d", tableerr.ErrConditionFailed, o.revision)
-	}
-	return nil
 }
 
 // fingerprint hashes what a call asks for. It returns 0 if the call has no idempotency key.

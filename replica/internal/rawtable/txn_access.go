@@ -129,7 +129,7 @@ func (txn *Txn) Delete(t *Table, key string, options WriteOptions) error {
 	return txn.buffer(protocol.Mutation{Key: t.Key(key), Delete: true})
 }
 
-// checkWrite applies Check, and evaluates IfAbsent and IfRevision. The commit validates the read.
+// checkWrite applies Check, and evaluates the condition. The commit validates the read.
 func (txn *Txn) checkWrite(t *Table, name string, options *WriteOptions) error {
 	if err := txn.Check(t, name); err != nil {
 		return err
@@ -146,7 +146,8 @@ func (txn *Txn) checkWrite(t *Table, name string, options *WriteOptions) error {
 		return err
 	}
 	record := txn.records[key]
-	return options.checkCondition(&combiner.State{Exists: record.Exists, Revision: record.Revision})
+	state := combiner.State{Exists: record.Exists, Revision: record.Revision}
+	return state.Check(options.condition, options.revision)
 }
 
 // txnWriteSize returns what a mutation counts against maxTxnWriteBytes. A log entry holds a key up to three times,

@@ -41,7 +41,7 @@ func (t *Table) Update(
 		IdempotencyKey: o.idempotencyKey, Fingerprint: o.roundFingerprint("update", nil),
 	}
 	response, err := t.db.updates.Update(ctx, update, func(state *combiner.State) (result []byte, err error) {
-		if err := o.checkCondition(state); err != nil {
+		if err := state.Check(o.condition, o.revision); err != nil {
 			return nil, err
 		}
 		state.TTL = cmp.Or(o.ttl, state.TTL)
@@ -98,10 +98,11 @@ func (t *Table) Call(
 	if err := cmp.Or(t.err, o.Err); err != nil {
 		return err
 	}
-	if o.ttl != 0 || o.condition != protocol.Always {
-		return fmt.Errorf("%w: a method call has a TTL or a condition: use KeyState in the method instead",
-			tableerr.ErrInvalid)
+	if o.ttl != 0 {
+		return fmt.Errorf("%w: a method call has a TTL: use KeyState.SetTTL in the method instead", tableerr.ErrInvalid)
 	}
+	method.Condition = o.condition
+	method.Revision = o.revision
 	method.NeedsRevision = o.RevisionOut != nil
 	method.Argument, err = encode()
 	if err != nil {

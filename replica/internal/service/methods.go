@@ -70,6 +70,9 @@ func (s *Service) startMethod(in *incoming) disposition {
 			}})
 			return nil, combiner.ErrSkipped
 		}
+		if err := state.Check(call.Condition, call.Revision); err != nil {
+			return nil, tableerr.NewMethodError(err)
+		}
 		var result []byte
 		err := guard.Call(func() (err error) {
 			result, err = run(key.Name, state, call)

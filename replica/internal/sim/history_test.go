@@ -440,6 +440,7 @@ func (s *simulation) conditionsHold(a *attempt, e *entry) bool {
 	return !slices.ContainsFunc(a.Mutations, func(m protocol.Mutation) bool {
 		revision := e.state[s.keyIndexes[m.Key]].revisionOrZero()
 		return (m.Condition == protocol.IfAbsent && revision != 0) ||
+			(m.Condition == protocol.IfExists && revision == 0) ||
 			(m.Condition == protocol.IfRevision && revision != m.Revision)
 	})
 }

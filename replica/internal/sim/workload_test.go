@@ -74,7 +74,8 @@ func (c *client) randomCall(key, count int) *call {
 
 func (c *client) writeKey(key int) {
 	m := c.randomMutation(key)
-	m.Condition = pick(c.simulation, protocol.Always, protocol.Always, protocol.IfAbsent, protocol.IfRevision)
+	m.Condition = pick(c.simulation,
+		protocol.Always, protocol.Always, protocol.IfAbsent, protocol.IfExists, protocol.IfRevision)
 	if m.Condition == protocol.IfRevision {
 		if response := c.get(key); response.Status == protocol.StatusOK {
 			m.Revision = response.Records[0].Revision

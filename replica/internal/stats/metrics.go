@@ -56,7 +56,7 @@ func (r *Reporter) collectTables(out metricWriter, status *engine.Status) {
 			status.Tables.Expirations[tables.topology.Table(name).StorageName()], label...)
 		out.counter("table_conflicts_total", "Updates and transactions that had to run again, because their reads "+
 			"had changed.", table.conflicts.Load(), label...)
-		out.counter("table_failed_conditions_total", "Writes that were refused because of IfAbsent or IfRevision.",
+		out.counter("table_failed_conditions_total", "Writes that were refused because of their condition.",
 			table.failedConditions.Load(), label...)
 		const help = "Calls of this process that gave up with ErrUnavailable or ErrUnknown, after their retries."
 		out.counter("table_failed_calls_total", help, table.unavailableCalls.Load(),

@@ -323,6 +323,9 @@ func (v *evaluation) checkConditions() bool {
 		if m.Condition == protocol.IfAbsent && current.Exists() {
 			return v.refuse(protocol.StatusConditionFailed, "the key exists")
 		}
+		if m.Condition == protocol.IfExists && !current.Exists() {
+			return v.refuse(protocol.StatusConditionFailed, "the key does not exist")
+		}
 		if m.Condition == protocol.IfRevision && current.Revision != m.Revision {
 			return v.refuse(protocol.StatusConditionFailed,
 				fmt.Sprintf("the key has revision %d, not %d", current.Revision, m.Revision))
