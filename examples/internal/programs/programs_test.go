@@ -27,7 +27,7 @@ var programs = []program{
 	{"queue", "POST", "/mail?work=a"},
 	{"scores", "POST", "/rooms/lobby/points"},
 	{"scheduler", "PUT", "/jobs/report?every=1h"},
-	{"shop", "PUT", "/acme/stock/anvil/5"},
+	{"webhooks", "POST", "/accounts?email=ann@example.com&url=https://example.com&token=0123456789abcdef"},
 	{"chat", "", ""},
 	{"kv", "PUT", "/color"},
 	{"files", "PUT", "/files/empty"},

@@ -4,6 +4,7 @@ package snippets
 import (
 	"context"
 	"errors"
+	"fmt"
 	"log"
 	"time"
 
@@ -16,6 +17,10 @@ var (
 	ck               *clusterkit.ClusterKit
 	stock            *replica.Table[int]
 	orders           *replica.Table[string]
+	failures         *replica.Table[string]
+	txn              *replica.Txn
+	failedAt         time.Time
+	last             string
 	requestID, token string
 	errSoldOut       error
 	sellOne          func(*int, *replica.KeyState) error
