@@ -73,7 +73,8 @@ func (w *world) RoundTrip(r *http.Request) (*http.Response, error) {
 	return response, nil
 }
 
-func bodyOf(event string) string { return fmt.Sprintf(`{"event":%q}`, event) }
+// bodyOf has spaces and a character that a JSON encoder would change.
+func bodyOf(event string) string { return fmt.Sprintf(` { "<event>": %q }`, event) }
 
 func (w *world) receivedEvents() map[string]int {
 	w.mu.Lock()
