@@ -249,7 +249,7 @@ func nodeMarks(n *topology.Node, load httpjson.ReplicaCounts) (marks []string) {
 		{n.Intent == topology.IntentCordon, "cordoned"}, {n.Intent == topology.IntentLeave, "leaves"},
 		{drains && !isEmpty, "draining"}, {drains && isEmpty, "drained"},
 		{n.RestartTTL > 0, "may restart"},
-		{n.Suspension.InForce(), "suspended"}, {n.Suspension.InForce(), string(n.Suspension.Reason)},
+		{n.Suspension.InForce(), "suspended"}, {n.Suspension.InForce(), n.SuspensionLabel()},
 	} {
 		if m.applies {
 			marks = append(marks, m.text)

@@ -233,12 +233,12 @@ type balance struct {
 	primaries, replicas httpjson.Spread
 }
 
-// balanceOf computes the balance of a topology.
+// balanceOf computes the balance of a topology. It includes impaired nodes, because those may still lead partitions.
 func balanceOf(t *topology.Topology) balance {
 	b := balance{nodes: nodeLoads(t)}
 	var primaries, replicas, weights []int
 	for _, n := range t.Nodes {
-		if n.CanTakeReplicas() {
+		if n.CanKeepReplicas() && n.Intent == topology.IntentNone {
 			primaries = append(primaries, b.nodes[n.ID].Primaries)
 			replicas = append(replicas, b.nodes[n.ID].Replicas)
 			weights = append(weights, max(n.Weight, 1))

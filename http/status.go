@@ -206,10 +206,12 @@ func (h *Handler) serveHealthDetailed(w http.ResponseWriter, r *http.Request) er
 		"streams": h.feed.streams.open.Load(), "below_min_in_sync": t.BelowMinInSync(),
 		"rebalance": h.describeRebalance(t).redactedFor(r), "lease": h.node.Lease(), "problems": report.Problems,
 	}
+	isCritical := func(p public.Problem) bool { return p.Severity == public.SeverityCritical }
 	switch {
 	case report.Has(public.ProblemNoQuorum):
 		detail["status"] = "no_quorum"
-	case report.Has(public.ProblemOffline, public.ProblemTooFewInSync):
+	case report.Has(public.ProblemOffline, public.ProblemTooFewInSync),
+		slices.ContainsFunc(report.Find(public.ProblemSuspended), isCritical): // Writes need an impaired node.
 		detail["status"] = "refusing_writes"
 	case report.Has(public.ProblemRecovering):
 		detail["status"] = "recovering"

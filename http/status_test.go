@@ -43,6 +43,27 @@ func TestStatus_NamesImpairedNodesAndPartitionsBelowMinimum(t *testing.T) {
 	}
 }
 
+// Full nodes get no new replicas, but they still lead their partitions, and serve reads and deletes.
+func TestStatus_CountsTheRolesOfFullNodes(t *testing.T) {
+	t.Parallel()
+	f := newPlacedCluster(3, 6)
+	for _, id := range []string{"node-1", "node-2", "node-3"} {
+		f.commit(fsm.ReportImpairment{Node: id, Incarnation: 1, Impairment: topology.ImpairmentDiskFull})
+	}
+	wantInResponse(t, f, "/status", `"primaries":{"min":2,"max":2,`)
+	wantInResponse(t, f, "/status", `"replicas":{"min":6,"max":6,`)
+	wantInResponse(t, f, "/health/detailed", `"status":"refusing_writes"`)
+}
+
+func TestNodeMarks_NameTheMemoryOfAFullVolatileNode(t *testing.T) {
+	t.Parallel()
+	n := &topology.Node{Storage: topology.StorageVolatile, Impairment: topology.ImpairmentDiskFull}
+	n.Suspension = topology.SuspensionFor(n.Impairment)
+	if got := strings.Join(nodeMarks(n, httpjson.ReplicaCounts{}), ", "); got != "suspended, memory full" {
+		t.Errorf("got the marks %q, want those of a full memory", got)
+	}
+}
+
 func TestStatus_HasAProblemForEachNodeAndOneLine(t *testing.T) {
 	t.Parallel()
 	f := newPlacedCluster(3, 4)

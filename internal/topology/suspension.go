@@ -122,6 +122,14 @@ func (n *Node) IsIsolated() bool {
 	return n.Suspension.InForce() && n.Suspension.Reason == SuspendedIsolated
 }
 
+// SuspensionLabel returns the reason of the node's suspension for people. A volatile node has no disk to fill.
+func (n *Node) SuspensionLabel() string {
+	if n.Storage == StorageVolatile && n.Suspension.Reason == SuspensionReason(ImpairmentDiskFull) {
+		return "memory full"
+	}
+	return string(n.Suspension.Reason)
+}
+
 // SuspensionFor returns the suspension of a node that reports i, which is not ImpairmentNone.
 func SuspensionFor(i Impairment) Suspension {
 	return Suspension{Phase: PhaseFailing, Reason: SuspensionReason(i), Detail: "it has reported that impairment"}

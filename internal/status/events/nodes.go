@@ -186,7 +186,7 @@ func describeSuspension(n *topology.Node) string {
 	if !n.Suspension.InForce() {
 		return ""
 	}
-	return "is suspended (" + string(n.Suspension.Reason) + ")"
+	return "is suspended (" + n.SuspensionLabel() + ")"
 }
 
 // describeUnfitness says why partitions leave a live node, or returns "".

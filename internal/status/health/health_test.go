@@ -58,6 +58,13 @@ func failHook(n *topology.Node, role topology.Role) {
 	}
 }
 
+func fillDisk(nodes ...*topology.Node) {
+	for _, n := range nodes {
+		n.Impairment = topology.ImpairmentDiskFull
+		n.Suspension = topology.SuspensionFor(n.Impairment)
+	}
+}
+
 var job = topology.Workload{Kind: topology.WorkloadJob, Name: "import"}
 
 var healthCases = []struct {
@@ -94,10 +101,19 @@ var healthCases = []struct {
 			n.Suspension = topology.SuspensionFor(n.Impairment)
 		}
 	}},
-	{"critical suspended@a", "free disk space, because", func(c *cluster) {
-		c.a.Impairment = topology.ImpairmentDiskFull
-		c.a.Suspension = topology.SuspensionFor(c.a.Impairment)
+	{"critical suspended@a", "free disk space, because", func(c *cluster) { fillDisk(c.a) }},
+	{"critical suspended@a suspended@b suspended@c", "(disk full): it refuses writes that add data: free",
+		func(c *cluster) { fillDisk(c.a, c.b, c.c) }}, // There are no other nodes to prefer.
+	{"critical suspended@a", "(memory full): it refuses writes that add data, so primary roles prefer other nodes: " +
+		"raise its memory limit", func(c *cluster) {
+		c.a.Storage = topology.StorageVolatile
+		fillDisk(c.a)
 	}},
+	{"critical suspended@b", "free disk space, because writes need its replicas", func(c *cluster) {
+		c.b.HasTables, c.Settings.MinInSyncReplicas = true, 2
+		fillDisk(c.b)
+	}},
+	{"degraded suspended@b", "", func(c *cluster) { c.b.HasTables = true; fillDisk(c.b) }}, // The primary suffices.
 	{"critical hook_failing@a", "", func(c *cluster) { failHook(c.a, topology.RolePrimary) }},
 	{"degraded hook_failing@a", "", func(c *cluster) { failHook(c.a, topology.RoleRevoked) }}, // It serves again.
 	{"degraded hook_failing@b", "", func(c *cluster) { failHook(c.b, topology.RolePrimary) }}, // The role has moved.
@@ -127,7 +143,7 @@ var healthCases = []struct {
 	{"healthy suspended@b", "(lagging)", func(c *cluster) {
 		c.b.Suspension = topology.Suspension{Phase: topology.PhaseWaiting, Reason: topology.SuspendedLagging}
 	}},
-	{"degraded no_room low_space@b", "add disk space", func(c *cluster) {
+	{"degraded no_room low_space@b", "add space or a node", func(c *cluster) {
 		c.PartitionBytes, c.b.CapacityBytes, c.c.CapacityBytes, c.b.Intent = []int64{95}, 100, 100, topology.IntentDrain
 	}},
 	{"degraded leave_blocked@b", "b cannot leave, because the nodes that", (*cluster).stallLeave},

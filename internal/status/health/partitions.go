@@ -227,7 +227,7 @@ func noRoom(t *topology.Topology) []public.Problem {
 	return []public.Problem{{
 		Kind: public.ProblemNoRoom, Severity: public.SeverityDegraded, Subject: public.Subject{Partitions: ids},
 		Message: "no node has room for a new replica of " + nameSome(ids),
-		Advice:  "add disk space or a node, or delete data",
+		Advice:  "add space or a node, or delete data",
 	}}
 }
 

@@ -35,6 +35,7 @@ type FollowerStatus struct {
 	State  lag.State
 	InSync bool
 	// Copying is true for a learner, and for a lagging replica that needs a snapshot or has a backlog.
+	// It is false while the follower gets nothing because it is full.
 	Copying bool
 	// LagEntries is the number of entries that the follower has not acknowledged to this primary. For a new learner,
 	// and after a change of the primary, that is the whole log until the follower responds.
@@ -72,7 +73,7 @@ func (p *Partition) status() PartitionStatus {
 		}
 		isLagging := p.node.topology.Partitions[p.index].Replica(f.peer.id).State == topology.ReplicaLagging
 		followsLog := isLagging && f.progress.State == replog.Replicating && !f.lag.HasBacklog()
-		record.Copying = !record.InSync && !followsLog
+		record.Copying = !record.InSync && !followsLog && !f.lag.IsOutOfSpace()
 		if record.Copying {
 			record.Copy = f.copy.Status()
 		}
