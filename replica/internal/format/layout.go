@@ -145,6 +145,14 @@ func DataKey(ordinal int, table, name string) []byte {
 	return AppendQualifiedName(b, table, name)
 }
 
+// TableSpan returns the keys of a table's records in one bucket.
+func TableSpan(ordinal int, table string) kv.Span {
+	start := DataKey(ordinal, table, "")
+	end := bytes.Clone(start)
+	end[len(end)-1]++ // the NUL after the table
+	return kv.Span{Start: start, End: end}
+}
+
 // AppendQualifiedName appends the QualifiedName of a record.
 func AppendQualifiedName(b []byte, table, name string) []byte {
 	return append(append(append(b, table...), 0), name...)

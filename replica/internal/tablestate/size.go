@@ -9,13 +9,24 @@ import (
 	"github.com/skshohagmiah/clusterkit/replica/internal/kv"
 )
 
-// EstimateSize stops reading when it has seen minSampleKeys keys in minSampleBuckets buckets, and the standard
-// error of the mean number of keys per bucket is at most maxSampleError times that mean.
+// A sample is sufficient when it has minSampleKeys keys in minSampleBuckets buckets, and the standard error of the
+// mean number of keys per bucket is at most maxSampleError times that mean.
 const (
-	minSampleKeys    = 1000
+	minSampleKeys    = 10_000
 	minSampleBuckets = 4
 	maxSampleError   = 0.05
 )
+
+// outlierFactor is how many times as much space as any bucket of the sample a bucket must take to be counted instead
+// of estimated. It leaves room for overwritten values, and for files that are measured in whole blocks.
+const outlierFactor = 2
+
+// MeasurableStore is a store that can tell the size of a span without reading it.
+type MeasurableStore interface {
+	kv.Reader
+	// SpanBytes estimates the space that a span takes in files. It omits the latest writes.
+	SpanBytes(span kv.Span) (int64, error)
+}
 
 // Size is the number of a table's records, and the total length of their names and values.
 type Size struct {
@@ -27,29 +38,60 @@ func (s Size) Plus(other Size) Size {
 	return Size{Keys: s.Keys + other.Keys, Bytes: s.Bytes + other.Bytes}
 }
 
-// EstimateSize estimates the size of a table in a partition's span. It is exact below 1,000 keys.
+// EstimateSize estimates the size of a table in a partition's span. It is exact below 10,000 keys.
 // It includes expired records that the primary has not removed yet.
 //
-// The hash spreads keys evenly over the buckets, so the first buckets are a random sample. Large hash tags
-// make the buckets differ, and EstimateSize then reads more of them. It can miss a single large tag among
-// many evenly spread keys.
-func EstimateSize(store kv.Reader, span kv.Span, table string) (Size, error) {
+// The hash spreads keys evenly over the buckets, so the first buckets are a random sample. But all keys with one hash
+// tag are in one bucket, and a single tenant may have most of the table. So EstimateSize also counts each later bucket
+// that takes far more space than those of the sample. It can miss the keys of such a tag until they are in files.
+func EstimateSize(store MeasurableStore, span kv.Span, table string) (_ Size, err error) {
 	iterator, err := store.NewIterator(span)
 	if err != nil {
 		return Size{}, err
 	}
+	defer func() { err = errors.Join(err, iterator.Close()) }()
+
 	first, last := format.OrdinalOf(span.Start), format.OrdinalOf(span.End)
 	var sample bucketSample
-	for ordinal := first; ordinal <= last && !sample.isSufficient(); ordinal++ {
-		size, err := bucketSize(iterator, format.DataKey(ordinal, table, ""))
+	next := first
+	for ; next <= last && !sample.isSufficient(); next++ {
+		size, err := bucketSize(iterator, format.DataKey(next, table, ""))
 		if err != nil {
-			return Size{}, errors.Join(err, iterator.Close())
+			return Size{}, err
 		}
 		sample.add(size)
 	}
-	buckets := int64(last - first + 1)
-	estimate := Size{Keys: sample.Keys * buckets / sample.buckets, Bytes: sample.Bytes * buckets / sample.buckets}
-	return estimate, iterator.Close()
+	outliers := findOutliers(store, table, first, next, last)
+	usual := int64(last - first + 1 - len(outliers))
+	estimate := Size{Keys: sample.Keys * usual / sample.buckets, Bytes: sample.Bytes * usual / sample.buckets}
+	for _, ordinal := range outliers {
+		size, err := bucketSize(iterator, format.DataKey(ordinal, table, ""))
+		if err != nil {
+			return Size{}, err
+		}
+		estimate = estimate.Plus(size)
+	}
+	return estimate, nil
+}
+
+// findOutliers returns the buckets from next to last in which a table takes far more space than in any of the sample,
+// which has the buckets from first until before next.
+func findOutliers(store MeasurableStore, table string, first, next, last int) (ordinals []int) {
+	if next > last {
+		return nil
+	}
+	var largestSampled int64
+	for ordinal := first; ordinal <= last; ordinal++ {
+		space, err := store.SpanBytes(format.TableSpan(ordinal, table))
+		switch {
+		case err != nil: // A damaged file outside of the sample must not prevent the estimate.
+		case ordinal < next:
+			largestSampled = max(largestSampled, space)
+		case space > outlierFactor*largestSampled:
+			ordinals = append(ordinals, ordinal)
+		}
+	}
+	return ordinals
 }
 
 // bucketSize returns the size of the records whose storage keys have the prefix.

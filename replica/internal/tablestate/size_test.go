@@ -18,6 +18,17 @@ type sortedKeys struct {
 	keys           [][]byte
 	value          []byte
 	position, read int
+	// inMemory means that no key has reached a file.
+	inMemory bool
+}
+
+func (s *sortedKeys) SpanBytes(span kv.Span) (int64, error) {
+	if s.inMemory {
+		return 0, nil
+	}
+	start, _ := slices.BinarySearchFunc(s.keys, span.Start, bytes.Compare)
+	end, _ := slices.BinarySearchFunc(s.keys, span.End, bytes.Compare)
+	return int64((end - start) * len(s.value)), nil
 }
 
 func (s *sortedKeys) NewIterator(kv.Span) (kv.Iterator, error) { return s, nil }
@@ -42,22 +53,39 @@ func TestEstimateSize(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+	var tenant string
+	for i := range 1000 {
+		tag := "{tenant-" + strconv.Itoa(i) + "}"
+		if _, ordinal := l.Locate(hash, tag); ordinal == l.Buckets-1 {
+			tenant = tag
+		}
+	}
 	for name, test := range map[string]struct {
 		keys, tags, maxRead int
-		maxError            float64
+		// tenantKeys of the keys share a tag, which is in the last bucket.
+		tenantKeys int
+		inMemory   bool
+		maxError   float64
 	}{
 		"empty":           {},
-		"small":           {keys: 999, maxRead: 999},
-		"large":           {keys: 50_000, maxRead: 5000, maxError: 0.05},
+		"small":           {keys: 9999, maxRead: 9999},
+		"large":           {keys: 150_000, maxRead: 15_000, maxError: 0.05},
 		"many small tags": {keys: 50_000, tags: 5000, maxRead: 20_000, maxError: 0.15},
 		"one large tag":   {keys: 50_000, tags: 1, maxRead: 50_000},
 		"few large tags":  {keys: 50_000, tags: 10, maxRead: 50_000},
+
+		"a tenant among spread keys":   {keys: 100_000, tenantKeys: 56_000, maxRead: 70_000, maxError: 0.05},
+		"a tenant among small tags":    {keys: 100_000, tenantKeys: 56_000, tags: 5000, maxRead: 80_000, maxError: 0.05},
+		"a tenant that is in no files": {keys: 12_000, tenantKeys: 7000, inMemory: true, maxRead: 12_000},
 	} {
 		store := &sortedKeys{value: append(format.Record{Revision: 1}.AppendHeader(nil), "value"...)}
+		store.inMemory = test.inMemory
 		var want Size
 		for i := range test.keys {
 			key := strconv.Itoa(i)
-			if test.tags > 0 {
+			if i < test.tenantKeys {
+				key = tenant + key
+			} else if test.tags > 0 {
 				key = "{" + strconv.Itoa(i%test.tags) + "}" + key
 			}
 			_, ordinal := l.Locate(hash, key)
