@@ -1041,6 +1041,7 @@ components:
         primary_only: {type: boolean}
         keys: {type: integer, description: An estimate that counts each key once}
         bytes: {type: integer, description: An estimate of the size of the keys and the encoded values; for a state machine the size of its primaries' directories}
+        size_outdated: {type: boolean, description: "A node is still estimating, so keys and bytes lack some partitions, or the writes of more than 5 s; absent if false"}
         log_bytes: {type: integer, description: An estimate of the size of a state machine's logs}
         watchers: {type: integer, description: Waiting watch requests; a prefix watch has one per partition}
         requests_per_second: {type: number, description: The sum of reads and writes}
@@ -1048,6 +1049,12 @@ components:
         writes_per_second: {type: number}
         errors_per_second: {type: number}
         p99_seconds: {type: number, description: 0 without requests}
+        reconcile:
+          type: object
+          description: The keys that are due for a Reconcile call, and wait for a worker. It is absent without a Reconcile function.
+          properties:
+            queued_keys: {type: integer, description: "The sum over the nodes; an estimate if a node has more than about 30,000"}
+            oldest_wait_seconds: {type: number, description: How long the oldest of those keys has waited on any node; 0 if none is queued}
     TableDescription:
       allOf:
         - {$ref: "#/components/schemas/TableStats"}
@@ -1071,7 +1078,7 @@ components:
         synced: {type: string, description: The index of the last command that the directory keeps through a power failure}
         lag_seconds: {type: number, description: How long the oldest unapplied command has been on the node}
         bytes: {type: integer, description: The size of the directory}
-        log_bytes: {type: integer}
+        log_bytes: {type: integer, description: An estimate of the size of the log}
         copy: {type: object, description: The progress of a snapshot. It has the form of the copies of a TableReport.}
         problem: {type: string, description: Why the replica has stopped or cannot copy. Only an operator gets it.}
         failed_command: {type: string, description: The index of the command that the replica cannot apply}
@@ -1088,8 +1095,8 @@ components:
             properties:
               id: {type: string}
               index: {type: integer}
-              keys: {type: integer}
-              bytes: {type: integer}
+              keys: {type: integer, description: An estimate}
+              bytes: {type: integer, description: An estimate}
         nodes:
           type: array
           items:
@@ -1099,7 +1106,7 @@ components:
               fsync_p99_seconds: {type: number}
               replication_lag_seconds: {type: number}
               disk_bytes: {type: integer}
-              disk_free_bytes: {type: integer, description: -1 if unknown}
+              disk_free_bytes: {type: integer, description: "The free space of the file system, or the rest of a volatile node's memory budget; -1 if unknown"}
               full: {type: boolean, description: The node refuses writes that add data}
               stalled: {type: boolean, description: Writes have recently waited for a flush or a compaction}
         copies:
@@ -1111,9 +1118,9 @@ components:
               node: {type: string}
               machine: {type: string, description: The state machine whose snapshot is copied}
               bytes: {type: integer, description: The size of that snapshot}
-              bytes_left: {type: integer}
+              bytes_left: {type: integer, description: An estimate}
               bytes_per_second: {type: number}
-              seconds_left: {type: number, description: -1 if there is no estimate}
+              seconds_left: {type: number, description: "An estimate, or -1 if there is none"}
               falling_behind: {type: boolean}
         unreachable:
           type: array

@@ -15,6 +15,6 @@ func (s scrape) collectSpace(t *topology.Topology) {
 	labels, values := []string{"node"}, []string{self.ID}
 	s.send(prometheus.GaugeValue, "disk_capacity_bytes", "Total size of the replicas that this node can hold, or 0.",
 		float64(self.CapacityBytes), labels, values)
-	s.send(prometheus.GaugeValue, "disk_assigned_bytes", "Total size of the replicas that are assigned to this node.",
+	s.send(prometheus.GaugeValue, "disk_assigned_bytes", "Estimated size of the replicas assigned to this node.",
 		float64(t.DiskUsage()[self.ID]), labels, values)
 }

@@ -13,6 +13,7 @@ import (
 	"strconv"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -21,6 +22,7 @@ import (
 
 	"github.com/skshohagmiah/clusterkit"
 	"github.com/skshohagmiah/clusterkit/http/httpjson"
+	"github.com/skshohagmiah/clusterkit/replica/internal/reconcile"
 	"github.com/skshohagmiah/clusterkit/replica/tableapi"
 	"github.com/skshohagmiah/clusterkit/topology"
 )
@@ -157,6 +159,97 @@ func TestMetrics_CountConflictsWatchersAndErrors(t *testing.T) {
 			if !node.Full {
 				l.T.Errorf("got %+v, want a full node", node)
 			}
+		}
+	})
+}
+
+// Writes need two of three replicas, so the second full node stops them, although it leads nothing.
+func TestStatus_FollowsTheDisksAsTheyFillUp(t *testing.T) {
+	runAPI(t, apiConfig{}, func(l *apiLab) {
+		numbers := l.on(3).numbers
+		for i, health := range []topology.HealthStatus{topology.Degraded, topology.Critical, topology.Critical} {
+			l.disks[i+1].full.Store(true)
+			l.Await(time.Minute, "the status names the disk", func() bool {
+				status := l.status(3)
+				return len(status.Find(topology.ProblemSuspended)) == i+1 && status.Nodes[0].Primaries == 0 &&
+					status.Nodes[2].Primaries+status.Nodes[1].Primaries == status.PartitionCount
+			})
+			time.Sleep(10 * time.Second) // The state must last, also after the roles have moved.
+			err := numbers.Set(l.ctx, "key", i)
+			if isRefused := errors.Is(err, ErrFull); isRefused != (health == topology.Critical) {
+				l.T.Errorf("with %d full nodes, Set = %v", i+1, err)
+			}
+			status := l.status(3)
+			if status.Health.Status != health || status.Primaries.Max == 0 || status.Replicas.Max == 0 {
+				l.T.Errorf("with %d full nodes, got %+v, want %s with primaries and replicas", i+1, status, health)
+			}
+			if copies := l.tableReport(3).Copies; i == 0 && len(copies) > 0 {
+				l.T.Errorf("got the copies %+v, but a full node gets nothing", copies)
+			}
+		}
+	})
+}
+
+// runBlockedJobs runs a test on three nodes whose Reconcile calls all block until release, while more keys wait.
+func runBlockedJobs(t *testing.T, test func(l *apiLab, queued int64, release func())) {
+	const jobs, workers = 1000, 3 * reconcile.MaxCalls
+	var isReleased atomic.Bool
+	block := func(ctx context.Context, _ string, _ []byte) (time.Duration, error) {
+		for !isReleased.Load() && ctx.Err() == nil {
+			time.Sleep(time.Second)
+		}
+		return 0, nil
+	}
+	runAPI(t, apiConfig{reconcileBlobs: block}, func(l *apiLab) {
+		values := make(map[string][]byte)
+		for i := range jobs {
+			values[strconv.Itoa(i)] = []byte("job")
+		}
+		must(l.T, l.on(1).blobs.SetMany(l.ctx, values))
+		l.Await(time.Minute, "all workers are busy, and the other keys are queued", func() bool {
+			return l.metricSum("replica_reconcile_running_calls") == workers &&
+				l.metricSum("replica_reconcile_queued_keys") == jobs-workers
+		})
+		test(l, jobs-workers, func() { isReleased.Store(true) })
+	})
+}
+
+// backlogs returns the backlogs in GET /tables, by table.
+func (l *apiLab) backlogs() map[string]tableapi.ReconcileBacklog {
+	backlogs := make(map[string]tableapi.ReconcileBacklog)
+	for _, table := range l.tableReport(2).Tables {
+		if table.Reconcile != nil {
+			backlogs[table.Name] = *table.Reconcile
+		}
+	}
+	return backlogs
+}
+
+func TestBacklog_CountsTheQueuedKeysOfAllNodes(t *testing.T) {
+	runBlockedJobs(t, func(l *apiLab, queued int64, release func()) {
+		if got := l.backlogs(); len(got) != 1 || got["blobs"].QueuedKeys != queued {
+			l.T.Errorf("got the backlogs %+v, want only blobs with %d keys", got, queued)
+		}
+		release()
+		l.Await(time.Minute, "the backlog is empty", func() bool {
+			backlog, isReported := l.backlogs()["blobs"]
+			return isReported && backlog == tableapi.ReconcileBacklog{}
+		})
+		l.wantMetric(0, "replica_reconcile_queued_keys")
+		l.wantMetric(0, "replica_reconcile_oldest_wait_seconds")
+	})
+}
+
+func TestBacklog_ShowsTheWaitOfItsOldestKey(t *testing.T) {
+	runBlockedJobs(t, func(l *apiLab, _ int64, _ func()) {
+		time.Sleep(time.Minute)
+		must(l.T, l.on(1).blobs.Set(l.ctx, "a newer key", []byte("job")))
+		isAMinute := func(seconds float64) bool { return seconds >= 60 && seconds < 65 }
+		if mean := l.metricSum("replica_reconcile_oldest_wait_seconds", `table="blobs"`) / 3; !isAMinute(mean) {
+			l.T.Errorf("the gauges of the nodes have a mean of %v s, want a minute", mean)
+		}
+		if longest := l.backlogs()["blobs"].OldestWaitSeconds; !isAMinute(longest) {
+			l.T.Errorf("the report has a wait of %v s, want a minute", longest)
 		}
 	})
 }

@@ -43,7 +43,8 @@ func (prom *promServer) checkTables() {
 	prom.t.Helper()
 	prom.awaitQuery(`sum(clusterkit_table_keys{table="kv"}) == ` + strconv.Itoa(loadKeys))
 	for _, expr := range prom.dashboardQueries() {
-		if !strings.Contains(expr, "clusterkit_table_") && !strings.Contains(expr, "clusterkit_replica_") {
+		isAboutTables := strings.Contains(expr, "clusterkit_table_") || strings.Contains(expr, "clusterkit_replica_")
+		if !isAboutTables || strings.Contains(expr, "_reconcile_") { // The example has no Reconcile function.
 			expr = "(" + expr + ") or vector(0)" // It must be valid, but may be empty in this cluster.
 		}
 		prom.awaitQuery(expr)

@@ -53,6 +53,9 @@ type TableStats struct {
 	// directories.
 	Keys  int64 `json:"keys"`
 	Bytes int64 `json:"bytes"`
+	// SizeOutdated means that a node has not finished estimating, so Keys and Bytes lack some partitions, or the
+	// writes of more than the last five seconds. That happens on a busy node with much data.
+	SizeOutdated bool `json:"size_outdated,omitempty"`
 	// LogBytes estimates the size of the commands that a state machine's primaries keep in their logs.
 	LogBytes int64 `json:"log_bytes,omitempty"`
 	// Watchers is the number of watch requests that wait for a change. A prefix watch has one for each
@@ -67,6 +70,17 @@ type TableStats struct {
 	ErrorsPerSecond float64 `json:"errors_per_second"`
 	// P99Seconds is the 99th percentile of the time that nodes take to respond, or 0 without requests.
 	P99Seconds float64 `json:"p99_seconds"`
+	// Reconcile is nil unless a node that has responded has a Reconcile function for the table.
+	Reconcile *ReconcileBacklog `json:"reconcile,omitempty"`
+}
+
+// ReconcileBacklog describes the keys of a table that are due for a Reconcile call, and wait for a worker. It omits
+// those that wait for a timer.
+type ReconcileBacklog struct {
+	// QueuedKeys is the sum over the nodes. It is an estimate if a node has more than about 30,000.
+	QueuedKeys int64 `json:"queued_keys"`
+	// OldestWaitSeconds is how long the oldest of those keys has waited, on any node. It is 0 if no key is queued.
+	OldestWaitSeconds float64 `json:"oldest_wait_seconds"`
 }
 
 // TableDescription is the response of GET /tables/{table}. Its slices and maps, except those of a state

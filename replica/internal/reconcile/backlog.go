@@ -19,6 +19,8 @@ const (
 type Backlog struct {
 	// Keys are queued, running, waiting for a timer, or parked. The other counts are parts of them.
 	Keys, Queued, Running, Parked int
+	// OldestWait is how long the oldest queued key has waited for its call. It is 0 if no key is queued.
+	OldestWait time.Duration
 }
 
 // PoolFull reports whether keys wait because of MaxCalls.

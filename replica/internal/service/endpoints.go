@@ -99,10 +99,6 @@ func (s *Service) Collect(out chan<- prometheus.Metric) {
 	}
 	s.reporter.Collect(out)
 	stats.CollectScrub(out, s.scrubber.Stats())
-	for table, backlog := range s.Backlogs() {
-		stats.CollectParkedKeys(out, table, backlog.Parked)
-		stats.CollectReconcilePool(out, table, backlog.Running, backlog.Queued, backlog.PoolFull())
-	}
 }
 
 // CountKeys returns the number of keys of a table in each local replica, by partition index.

@@ -245,7 +245,7 @@ func (s *Service) openServer(open func(server.Config) (*server.Server, error)) (
 	for name, table := range s.declared {
 		declared[name] = table.Table
 	}
-	s.reporter = stats.NewReporter(s.node, s.server, s.machines, s.counters, s.tasks, declared)
+	s.reporter = stats.NewReporter(s.node, s.server, s.machines, s.counters, s.tasks, declared, s.Backlogs)
 	s.scrubber = s.newScrubber(s.options, s.serverConfig.Options)
 	return nil
 }

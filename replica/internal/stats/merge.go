@@ -1,6 +1,8 @@
 package stats
 
 import (
+	"cmp"
+
 	"github.com/skshohagmiah/clusterkit/internal/topology"
 	"github.com/skshohagmiah/clusterkit/replica/tableapi"
 )
@@ -26,6 +28,7 @@ func (c *clusterReport) setFigures(table *tableapi.TableStats) {
 	sum := c.figures[tableID{name: table.Name, created: table.Created}]
 	table.Keys = sum.Keys
 	table.Bytes = sum.Bytes
+	table.SizeOutdated = sum.SizeOutdated
 	table.LogBytes = sum.LogBytes
 	table.Watchers = sum.Watchers
 	table.RequestsPerSecond = sum.ReadsPerSecond + sum.WritesPerSecond
@@ -33,6 +36,9 @@ func (c *clusterReport) setFigures(table *tableapi.TableStats) {
 	table.WritesPerSecond = sum.WritesPerSecond
 	table.ErrorsPerSecond = sum.ErrorsPerSecond
 	table.P99Seconds = sum.Latency.quantile(0.99)
+	if sum.Reconcile != nil {
+		table.Reconcile = new(*sum.Reconcile)
+	}
 }
 
 // mergeReports adds up the responses of the nodes, which are sorted by ID.
@@ -73,6 +79,18 @@ func (t *tableReport) add(other tableReport) {
 	t.WritesPerSecond += other.WritesPerSecond
 	t.ErrorsPerSecond += other.ErrorsPerSecond
 	t.Latency = t.Latency.plus(other.Latency)
+	t.SizeOutdated = t.SizeOutdated || other.SizeOutdated
+	t.Reconcile = mergeBacklogs(t.Reconcile, other.Reconcile)
+}
+
+// mergeBacklogs returns the backlog of two nodes. During a rollout, one of them may have no Reconcile function.
+func mergeBacklogs(a, b *tableapi.ReconcileBacklog) *tableapi.ReconcileBacklog {
+	if a == nil || b == nil {
+		return cmp.Or(a, b)
+	}
+	return &tableapi.ReconcileBacklog{
+		QueuedKeys: a.QueuedKeys + b.QueuedKeys, OldestWaitSeconds: max(a.OldestWaitSeconds, b.OldestWaitSeconds),
+	}
 }
 
 // addPartitions adds one node's figures to sums, which has every partition in index order.

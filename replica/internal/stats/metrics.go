@@ -7,6 +7,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 
 	"github.com/skshohagmiah/clusterkit/replica/internal/engine"
+	"github.com/skshohagmiah/clusterkit/replica/internal/reconcile"
 )
 
 // Collect sends the current metrics. Their help texts are their documentation.
@@ -17,6 +18,9 @@ func (r *Reporter) Collect(out chan<- prometheus.Metric) {
 	collectCopies(out, &status)
 	r.localMachines().collect(out)
 	r.collectStorage(out)
+	for table, backlog := range r.backlogs() {
+		collectBacklog(out, table, backlog)
+	}
 }
 
 func (r *Reporter) engineStatus() (status engine.Status) {
@@ -37,7 +41,8 @@ func replicationLag(status *engine.Status) (lag time.Duration) {
 }
 
 func (r *Reporter) collectTables(out metricWriter, status *engine.Status) {
-	sizes := sumByTable(r.partitionSizes())
+	partitions, _ := r.partitionSizes()
+	sizes := sumByTable(partitions)
 	tables := r.counters.latestTables()
 	for name, table := range tables.byName {
 		label := []string{"table", name}
@@ -66,25 +71,21 @@ func (r *Reporter) collectTables(out metricWriter, status *engine.Status) {
 	}
 }
 
-// CollectParkedKeys sends the number of keys of a table that Reconcile has parked.
-func CollectParkedKeys(out chan<- prometheus.Metric, table string, parked int) {
-	metricWriter(out).gauge("replica_parked_keys", "Keys that this node is the primary of, and whose Reconcile "+
-		"function crashes the process.", float64(parked), "table", table)
-}
-
-// CollectReconcilePool sends the number of running Reconcile calls of a table, the number of keys that wait for
-// a call, and whether they wait because of the limit on calls.
-func CollectReconcilePool(out chan<- prometheus.Metric, table string, running, queued int, isFull bool) {
+// collectBacklog sends the state of the Reconcile calls of a table.
+func collectBacklog(out metricWriter, table string, backlog reconcile.Backlog) {
 	full := 0.0
-	if isFull {
+	if backlog.PoolFull() {
 		full = 1
 	}
-	w := metricWriter(out)
-	w.gauge("replica_reconcile_running_calls", "Reconcile calls that run on this node.",
-		float64(running), "table", table)
-	w.gauge("replica_reconcile_queued_keys", "Keys that this node has queued for a Reconcile call.",
-		float64(queued), "table", table)
-	w.gauge("replica_reconcile_pool_full", "1 if keys wait because of the limit on concurrent Reconcile calls.",
+	out.gauge("replica_parked_keys", "Keys that this node is the primary of, and whose Reconcile "+
+		"function crashes the process.", float64(backlog.Parked), "table", table)
+	out.gauge("replica_reconcile_running_calls", "Reconcile calls that run on this node.",
+		float64(backlog.Running), "table", table)
+	out.gauge("replica_reconcile_queued_keys", "Keys that are due for a Reconcile call on this node, and wait for a "+
+		"worker. Above about 30,000, it is an estimate.", float64(backlog.Queued), "table", table)
+	out.gauge("replica_reconcile_oldest_wait_seconds", "How long the oldest queued key on this node has waited for "+
+		"its Reconcile call, or 0.", backlog.OldestWait.Seconds(), "table", table)
+	out.gauge("replica_reconcile_pool_full", "1 if keys wait because of the limit on concurrent Reconcile calls.",
 		full, "table", table)
 }
 

@@ -19,6 +19,7 @@ import (
 	"github.com/skshohagmiah/clusterkit/internal/transport/jsonstream"
 	"github.com/skshohagmiah/clusterkit/internal/util/tasks"
 	"github.com/skshohagmiah/clusterkit/replica/internal/machine"
+	"github.com/skshohagmiah/clusterkit/replica/internal/reconcile"
 	"github.com/skshohagmiah/clusterkit/replica/internal/server"
 	"github.com/skshohagmiah/clusterkit/replica/internal/tableerr"
 	"github.com/skshohagmiah/clusterkit/replica/internal/tablestate"
@@ -54,6 +55,7 @@ type Reporter struct {
 	counters *Counters
 	tasks    *tasks.Group
 	declared map[string]topology.Table
+	backlogs func() map[string]reconcile.Backlog
 
 	loadSamples loadSamples
 	sizes       sizeCache
@@ -61,13 +63,14 @@ type Reporter struct {
 }
 
 // NewReporter returns a reporter that works until the group is closed. The caller runs SampleLoad.
-// declared has the node's declarations by name, and must not change.
+// declared has the node's declarations by name, and must not change. backlogs returns those of the reconciled tables.
 func NewReporter(
 	host Host, server *server.Server, machines *machine.Manager, counters *Counters, group *tasks.Group,
-	declared map[string]topology.Table,
+	declared map[string]topology.Table, backlogs func() map[string]reconcile.Backlog,
 ) *Reporter {
 	return &Reporter{
 		host: host, server: server, machines: machines, counters: counters, tasks: group, declared: declared,
+		backlogs: backlogs,
 	}
 }
 
@@ -111,6 +114,9 @@ type tableReport struct {
 	WritesPerSecond float64      `json:"writes_per_second"`
 	ErrorsPerSecond float64      `json:"errors_per_second"`
 	Latency         bucketCounts `json:"latency"`
+
+	SizeOutdated bool                       `json:"size_outdated,omitempty"`
+	Reconcile    *tableapi.ReconcileBacklog `json:"reconcile,omitempty"`
 }
 
 // reportCache holds the latest report of the cluster.
@@ -223,7 +229,7 @@ func (r *Reporter) localReport(request reportRequest) nodeReport {
 	if request.VersionOnly {
 		return nodeReport{Version: version}
 	}
-	sizes := r.partitionSizes()
+	sizes, areOutdated := r.partitionSizes()
 	recent := r.recentLoad()
 	status := r.engineStatus()
 	storage := r.server.Storage().Stats()
@@ -238,7 +244,7 @@ func (r *Reporter) localReport(request reportRequest) nodeReport {
 			Full:                  r.server.Storage().Full(),
 			Stalled:               recent.writeStalls > 0,
 		},
-		Tables:      r.tableReports(recent, sumByTable(sizes)),
+		Tables:      r.tableReports(recent, sumByTable(sizes), areOutdated),
 		Copies:      copiesOf(&status),
 		Differences: r.differences(request.Compare),
 	}
@@ -256,12 +262,14 @@ func (r *Reporter) localReport(request reportRequest) nodeReport {
 	return report
 }
 
-func (r *Reporter) tableReports(recent *activity, sizes map[tableID]tablestate.Size) (reports []tableReport) {
-	counters := r.counters.latestTables()
+func (r *Reporter) tableReports(
+	recent *activity, sizes map[tableID]tablestate.Size, areOutdated bool,
+) (reports []tableReport) {
+	counters, backlogs := r.counters.latestTables(), r.backlogs()
 	for _, table := range counters.topology.Tables {
 		id := idOf(table)
 		counts := recent.tables[id]
-		reports = append(reports, tableReport{
+		report := tableReport{
 			Name:            table.Name,
 			Created:         table.Created,
 			Keys:            sizes[id].Keys,
@@ -271,7 +279,14 @@ func (r *Reporter) tableReports(recent *activity, sizes map[tableID]tablestate.S
 			WritesPerSecond: recent.perSecond(counts.writes),
 			ErrorsPerSecond: recent.perSecond(counts.failures),
 			Latency:         counts.latency,
-		})
+			SizeOutdated:    areOutdated && !table.Options.StateMachine,
+		}
+		if backlog, isReconciled := backlogs[table.Name]; isReconciled {
+			report.Reconcile = &tableapi.ReconcileBacklog{
+				QueuedKeys: int64(backlog.Queued), OldestWaitSeconds: backlog.OldestWait.Seconds(),
+			}
+		}
+		reports = append(reports, report)
 	}
 	return reports
 }

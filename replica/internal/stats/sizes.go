@@ -24,6 +24,8 @@ const (
 	// Frequent scrapes therefore cost at most 2 % of one core.
 	minSizeAge    = time.Second
 	sizeAgeFactor = 50
+	// maxSizeAge is the age from which a report says that the estimate of a partition that has changed is outdated.
+	maxSizeAge = 5 * time.Second
 )
 
 // refresher lets concurrent callers share one run of a function that updates a cache.
@@ -84,6 +86,18 @@ type partitionSize struct {
 	applied replog.Position
 	catalog []*topology.Table
 	tables  map[tableID]tablestate.Size
+	// checked is the last time at which the partition was known to be in this state.
+	checked time.Time
+}
+
+// hasStateOf reports whether the partition has not changed between two sizes.
+func (s partitionSize) hasStateOf(other partitionSize) bool {
+	return s.applied == other.applied && slices.Equal(s.catalog, other.catalog)
+}
+
+// isOutdated reports whether s may lack the writes of more than maxSizeAge before current.
+func (s partitionSize) isOutdated(current partitionSize) bool {
+	return !s.hasStateOf(current) && current.checked.Sub(s.checked) > maxSizeAge
 }
 
 // get returns the estimate for a partition, unless a split has changed its span.
@@ -116,12 +130,14 @@ func (c *sizeCache) retain(primaries map[int]partitionSize) {
 // primaryPartitions returns the partitions that this node is the primary of, by index and without their tables.
 func (r *Reporter) primaryPartitions() map[int]partitionSize {
 	primaries := make(map[int]partitionSize)
-	t := r.host.Topology()
+	t, now := r.host.Topology(), time.Now()
 	r.server.Inspect(func(e *engine.Engine) {
 		for _, partition := range e.Status().Partitions {
 			if span, ok := e.Replication.Span(partition.Index); ok && partition.Primary {
 				catalog := measurableTables(e, t, partition.Index)
-				primaries[partition.Index] = partitionSize{span: span, applied: partition.Applied, catalog: catalog}
+				primaries[partition.Index] = partitionSize{
+					span: span, applied: partition.Applied, catalog: catalog, checked: now,
+				}
 			}
 		}
 	})
@@ -144,7 +160,8 @@ func measurableTables(e *engine.Engine, t *topology.Topology, partition int) []*
 
 // partitionSizes returns the estimates for the partitions that this node is the primary of, by index and table.
 // A partition is missing until its first estimate is complete. The caller must not modify the inner maps.
-func (r *Reporter) partitionSizes() map[int]map[tableID]tablestate.Size {
+// areOutdated means that a partition is missing, or that its estimate is outdated.
+func (r *Reporter) partitionSizes() (sizes map[int]map[tableID]tablestate.Size, areOutdated bool) {
 	primaries := r.primaryPartitions()
 	for index, current := range primaries {
 		if cached, ok := r.sizes.get(index, current.span); !ok || !slices.Equal(cached.catalog, current.catalog) {
@@ -156,13 +173,15 @@ func (r *Reporter) partitionSizes() map[int]map[tableID]tablestate.Size {
 	defer cancel()
 	r.sizes.refresher.await(ctx, r.tasks, func() time.Duration { return r.estimateSizes(primaries) })
 
-	sizes := make(map[int]map[tableID]tablestate.Size, len(primaries))
+	sizes = make(map[int]map[tableID]tablestate.Size, len(primaries))
 	for index, current := range primaries {
-		if size, ok := r.sizes.get(index, current.span); ok {
+		size, ok := r.sizes.get(index, current.span)
+		if ok {
 			sizes[index] = size.tables
 		}
+		areOutdated = areOutdated || !ok || size.isOutdated(current)
 	}
-	return sizes
+	return sizes, areOutdated
 }
 
 // estimateSizes updates the estimates of the partitions that have changed. It returns how long to reuse them.
@@ -171,7 +190,9 @@ func (r *Reporter) estimateSizes(primaries map[int]partitionSize) time.Duration 
 	r.sizes.retain(primaries)
 	for index, current := range primaries {
 		cached, ok := r.sizes.get(index, current.span)
-		if ok && cached.applied == current.applied && slices.Equal(cached.catalog, current.catalog) {
+		if ok && cached.hasStateOf(current) {
+			current.tables = cached.tables
+			r.sizes.put(index, current)
 			continue
 		}
 		current.tables = make(map[tableID]tablestate.Size)

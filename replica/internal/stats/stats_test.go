@@ -6,7 +6,9 @@ import (
 	"time"
 
 	"github.com/skshohagmiah/clusterkit/internal/testutil/golden"
+	"github.com/skshohagmiah/clusterkit/internal/topology"
 	"github.com/skshohagmiah/clusterkit/replica/internal/protocol"
+	"github.com/skshohagmiah/clusterkit/replica/internal/replog"
 	"github.com/skshohagmiah/clusterkit/replica/tableapi"
 )
 
@@ -17,7 +19,10 @@ func TestNodeReport_MatchesTheGoldenFile(t *testing.T) {
 	}
 	request := reportRequest{MinVersion: 7, VersionOnly: true, Compare: "carts"}
 	golden.JSON(t, "testdata/v5-report.json", map[string]exchange{ReportProtocol: {request, nodeReport{
-		WindowSeconds: 10, Tables: []tableReport{{LogBytes: 9}}, Partitions: []tableapi.PartitionStats{{}},
+		WindowSeconds: 10, Partitions: []tableapi.PartitionStats{{}},
+		Tables: []tableReport{{
+			LogBytes: 9, SizeOutdated: true, Reconcile: &tableapi.ReconcileBacklog{QueuedKeys: 3, OldestWaitSeconds: 1.5},
+		}},
 		Node:        tableapi.NodeStats{Full: true, Stalled: true},
 		Differences: []string{"TTL"},
 		Replicas: []tableapi.MachineReplica{{
@@ -96,6 +101,39 @@ func TestIsLoad_OmitsWorkThatShouldNotMoveRoles(t *testing.T) {
 		m := Measurement{table: test.table, operation: test.operation}
 		if got := m.isLoad(test.op, test.failure); got != test.want {
 			t.Errorf("%s: got %t, want %t", test.name, got, test.want)
+		}
+	}
+}
+
+func TestMergeReports_AddsBacklogsAndKeepsTheLongestWait(t *testing.T) {
+	var responses []reportResponse
+	for _, table := range []tableReport{
+		{Reconcile: &tableapi.ReconcileBacklog{QueuedKeys: 5, OldestWaitSeconds: 2}},
+		{Reconcile: &tableapi.ReconcileBacklog{QueuedKeys: 1, OldestWaitSeconds: 9}, SizeOutdated: true},
+		{}, // a build without the Reconcile function
+		{Reconcile: &tableapi.ReconcileBacklog{QueuedKeys: 4, OldestWaitSeconds: 3}},
+	} {
+		report := nodeReport{Tables: []tableReport{table}}
+		responses = append(responses, reportResponse{node: &topology.Node{}, report: report})
+	}
+	var got tableapi.TableStats
+	mergeReports(&topology.Topology{}, responses).setFigures(&got)
+	want := tableapi.ReconcileBacklog{QueuedKeys: 10, OldestWaitSeconds: 9}
+	if got.Reconcile == nil || *got.Reconcile != want || !got.SizeOutdated {
+		t.Errorf("got %+v with the backlog %+v, want an outdated size and %+v", got, got.Reconcile, want)
+	}
+}
+
+func TestPartitionSize_IsOutdatedOnlyIfOldAndChanged(t *testing.T) {
+	estimate := partitionSize{checked: time.Now()}
+	for _, test := range []struct {
+		age    time.Duration
+		writes uint64
+		want   bool
+	}{{time.Hour, 0, false}, {maxSizeAge, 1, false}, {maxSizeAge + 1, 1, true}} {
+		current := partitionSize{checked: estimate.checked.Add(test.age), applied: replog.Position{Index: test.writes}}
+		if got := estimate.isOutdated(current); got != test.want {
+			t.Errorf("%+v: got %t", test, got)
 		}
 	}
 }
