@@ -118,6 +118,9 @@ func formatBytes(n int64) string {
 	return fmt.Sprintf("%.1f %ciB", size, prefixes[prefix])
 }
 
+// about marks a formatted figure as an estimate.
+func about(figure string) string { return "about " + figure }
+
 // formatRate returns a rate per second. Only a low rate has a decimal.
 func formatRate(perSecond float64) string {
 	if perSecond > 0 && perSecond < 10 {

@@ -5,6 +5,7 @@ import (
 	"context"
 	"fmt"
 	"io"
+	"slices"
 	"strings"
 	"text/tabwriter"
 	"time"
@@ -92,7 +93,12 @@ func printStatus(out io.Writer, s clusterStatus) {
 		}
 	}
 	safePrintf(out, "; replication factor %d\n", s.ReplicationFactor)
-	primaries, replicas := formatSpread(s.Primaries), formatSpread(s.Replicas)
+	var total httpjson.ReplicaCounts
+	for _, n := range s.Nodes {
+		total.Primaries += n.Primaries
+		total.Replicas += n.Replicas
+	}
+	primaries, replicas := formatSpread(s.Primaries, total.Primaries), formatSpread(s.Replicas, total.Replicas)
 	if s.Has(topology.ProblemNoQuorum) {
 		primaries, replicas = "unknown", "unknown"
 	}
@@ -137,7 +143,7 @@ func printStorage(out io.Writer, report *tableapi.TableReport) {
 	}
 	for _, t := range report.Tables {
 		if t.Kind == tableapi.KindStateMachine {
-			safePrintf(out, "machine     %s: %s of state, %s of log%s\n",
+			safePrintf(out, "machine     %s: about %s of state, about %s of log%s\n",
 				t.Name, formatBytes(t.Bytes), formatBytes(t.LogBytes), caveat)
 		}
 	}
@@ -154,6 +160,10 @@ func printStorage(out io.Writer, report *tableapi.TableReport) {
 func printStatusNodes(out io.Writer, s clusterStatus) {
 	w := tabwriter.NewWriter(out, 0, 0, columnGap, ' ', 0)
 	safePrintf(w, "NODE\tADDRESS\tSTATUS\tRAFT\tPRIMARIES\tREPLICAS\tLEARNERS")
+	hasTables := s.Tables != nil && len(s.Tables.Nodes) > 0
+	if hasTables {
+		safePrintf(w, "\tFREE")
+	}
 	if hasLoad(s) {
 		safePrintf(w, "\tLOAD")
 	}
@@ -177,6 +187,9 @@ func printStatusNodes(out io.Writer, s clusterStatus) {
 		} else {
 			safePrintf(w, "\t%d\t%d\t%d", n.Primaries, n.Replicas, n.Learners)
 		}
+		if hasTables {
+			safePrintf(w, "\t%s", formatFreeSpace(s.Tables.Nodes, n.ID))
+		}
 		if hasLoad(s) {
 			safePrintf(w, "\t%s", formatNodeLoad(s.Load, n.ID))
 		}
@@ -185,18 +198,31 @@ func printStatusNodes(out io.Writer, s clusterStatus) {
 	_ = w.Flush() // there is nowhere to report a failed write
 }
 
+// formatFreeSpace returns the free disk space of a node, the rest of a volatile node's memory, or "-" if it is unknown.
+func formatFreeSpace(nodes []tableapi.NodeStats, id string) string {
+	i := slices.IndexFunc(nodes, func(n tableapi.NodeStats) bool { return n.ID == id })
+	if i < 0 {
+		return "-"
+	}
+	return formatBytes(nodes[i].DiskFreeBytes)
+}
+
 // formatSpread returns the range per node, and the load of the fullest node relative to its weighted fair share.
-func formatSpread(d httpjson.Spread) string {
-	if d.Max == 0 {
+// total includes the nodes that the spread omits.
+func formatSpread(d httpjson.Spread, total int) string {
+	switch {
+	case d.Max == 0 && total == 0:
 		return "none"
+	case d.Max == 0:
+		return fmt.Sprintf("%d, all on nodes that are cordoned, draining or down", total)
 	}
 	return fmt.Sprintf("%d to %d per node (max %.2fx fair share)", d.Min, d.Max, d.Imbalance)
 }
 
 func formatCopyProgress(c tableapi.CopyStats) string {
-	left := formatBytes(c.BytesLeft)
-	if c.Machine != "" {
-		left += " of " + formatBytes(c.Bytes)
+	left := about(formatBytes(c.BytesLeft))
+	if c.Machine != "" { // The size of a snapshot is known.
+		left = formatBytes(c.BytesLeft) + " of " + formatBytes(c.Bytes)
 	}
 	return left + " left, " + formatTimeLeft(c)
 }

@@ -50,10 +50,20 @@ func TestStatus_ShowsEachPart(t *testing.T) {
 			[]string{"none known", "2 unknown", "primaries   unknown\nreplicas    unknown", "?          ?         ?\n"},
 		},
 		{
+			"every node is cordoned",
+			`"nodes":[{"primaries":2,"replicas":3},{"primaries":1,"replicas":3}]`,
+			[]string{"primaries   3, all on nodes that are cordoned", "replicas    6, all on"},
+		},
+		{
+			"free space",
+			`"nodes":[{"id":"a"},{"id":"b"}],"tables":{"nodes":[{"id":"a","disk_free_bytes":2048}]}`,
+			[]string{"FREE\n", " 2.0 KiB\n", " -\n"},
+		},
+		{
 			"copies",
 			`"tables":{"copies":[{"partition":"partition-1","node":"node-1","bytes_left":2048,"seconds_left":90.2},
 				{"seconds_left":-1,"falling_behind":true},{"seconds_left":-1}]}`,
-			[]string{"partition-1 to node-1: 2.0 KiB left, about 1m30s", "left, falling behind", "no estimate yet"},
+			[]string{"partition-1 to node-1: about 2.0 KiB left, about 1m30s", "left, falling behind", "no estimate yet"},
 		},
 		{
 			"singletons",

@@ -24,7 +24,7 @@ const (
 
 // tableCmd groups the commands for the tables of package replica.
 type tableCmd struct {
-	List    tableListCmd    `cmd:"" help:"List the tables with their size, request rate and latency."`
+	List    tableListCmd    `cmd:"" help:"List the tables with their estimated size, request rate and latency."`
 	Get     tableGetCmd     `cmd:"" help:"Print the value of a key."`
 	Put     tablePutCmd     `cmd:"" help:"Write the value of a key."`
 	Delete  tableDeleteCmd  `cmd:"" help:"Delete a key, or all keys with a prefix."`

@@ -49,6 +49,7 @@ func (c *tableDescribeCmd) Run(e *env) error {
 		return err
 	}
 	warnOfMissingNodes(e.stderr, table.Unreachable)
+	warnOfOutdatedSizes(e.stderr, table.TableStats)
 	if c.wantsJSON() {
 		return printJSON(e.stdout, table)
 	}
@@ -61,8 +62,11 @@ func printTableFigures(w io.Writer, table tableapi.TableStats) {
 	safePrintf(w, "ttl\t%s\n", formatDefaultTTL(table.TTLSeconds))
 	safePrintf(w, "wall-clock-ttl\t%t\n", table.WallClockTTL)
 	safePrintf(w, "primary-only\t%t\n", table.PrimaryOnly)
-	safePrintf(w, "keys\t%s\n", formatCount(table.Keys))
-	safePrintf(w, "size\t%s\n", formatBytes(table.Bytes))
+	safePrintf(w, "keys\t%s\n", formatKeys(table))
+	safePrintf(w, "size\t%s\n", about(formatBytes(table.Bytes)))
+	if table.Reconcile != nil {
+		safePrintf(w, "reconcile\t%s\n", formatBacklog(*table.Reconcile))
+	}
 }
 
 func printTableDescription(out io.Writer, table tableapi.TableDescription) error {
@@ -186,7 +190,8 @@ func confirmDrop(e *env, table tableapi.TableDescription) error {
 			"or remove them from the cluster", kindOf(table.TableStats), table.Name, table.DeclaredBy)
 	}
 	warnOfMissingNodes(e.stderr, table.Unreachable)
-	contents := fmt.Sprintf("Table %q has about %s (%s)",
+	warnOfOutdatedSizes(e.stderr, table.TableStats)
+	contents := fmt.Sprintf("Table %q has about %s (about %s)",
 		table.Name, formatKeyCount(int(table.Keys)), formatBytes(table.Bytes))
 	if table.Kind == tableapi.KindStateMachine {
 		contents = fmt.Sprintf("State machine %q has about %s of state", table.Name, formatBytes(table.Bytes))

@@ -21,7 +21,7 @@ func formatKeys(table tableapi.TableStats) string {
 	if table.Kind == tableapi.KindStateMachine {
 		return "-"
 	}
-	return formatCount(table.Keys)
+	return about(formatCount(table.Keys))
 }
 
 // printMachineFigures prints the first rows of the description of a state machine.
@@ -37,8 +37,8 @@ func printMachineFigures(w io.Writer, machine tableapi.TableDescription) {
 		safePrintf(w, "supported\tup to %d by %s\n", supported, strings.Join(nodes[supported], ", "))
 	}
 	safePrintf(w, "codec\t%s\n", formatCodec(machine.Codec))
-	safePrintf(w, "size\t%s\n", formatBytes(machine.Bytes))
-	safePrintf(w, "log\t%s\n", formatBytes(machine.LogBytes))
+	safePrintf(w, "size\t%s\n", about(formatBytes(machine.Bytes)))
+	safePrintf(w, "log\t%s\n", about(formatBytes(machine.LogBytes)))
 	safePrintf(w, "commands/s\t%s\n", formatRate(machine.WritesPerSecond))
 }
 
@@ -52,7 +52,7 @@ func printMachineReplicas(w io.Writer, replicas []tableapi.MachineReplica) {
 			node += " (primary)"
 		}
 		safePrintf(w, "%s\t%s\t%d\t%d\t%s\t%s\t%s\t%s\n", topology.PartitionID(r.Partition), node, r.Applied, r.Synced,
-			formatLatency(r.LagSeconds), formatBytes(r.Bytes), formatBytes(r.LogBytes), formatPhase(r))
+			formatLatency(r.LagSeconds), formatBytes(r.Bytes), about(formatBytes(r.LogBytes)), formatPhase(r))
 	}
 }
 

@@ -36,7 +36,7 @@ func TestCommands_ShowStateMachines(t *testing.T) {
 	addr := startMachineNode(t)
 	for command, want := range map[string][]string{
 		"status": {
-			"ledger has stopped", "machine     ledger: 3.0 KiB of state, 2.0 KiB of log\n",
+			"ledger has stopped", "machine     ledger: about 3.0 KiB of state, about 2.0 KiB of log\n",
 			`"ledger" of partition-3 to node-2: 1.0 KiB of 4.0 KiB left, about 2s`,
 		},
 		"table list": {"state machine", "3.0 KiB"},

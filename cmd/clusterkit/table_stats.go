@@ -5,6 +5,7 @@ import (
 	"context"
 	"io"
 	"math"
+	"slices"
 	"text/tabwriter"
 	"time"
 
@@ -35,6 +36,7 @@ func (c *tableListCmd) Run(e *env) error {
 		return err
 	}
 	warnOfMissingNodes(e.stderr, report.Unreachable)
+	warnOfOutdatedSizes(e.stderr, report.Tables...)
 	switch {
 	case c.wantsJSON():
 		return printJSON(e.stdout, report.Tables)
@@ -46,8 +48,8 @@ func (c *tableListCmd) Run(e *env) error {
 	safePrintf(w, "TABLE\tKIND\tCODEC\tTTL\tKEYS\tSIZE\tREQUESTS/S\tP99\tDECLARED BY\n")
 	for _, t := range report.Tables {
 		safePrintf(w, "%s\t%s\t%s\t%s\t%s\t%s\t%s\t%s\t%s\n", t.Name, kindOf(t), formatCodec(t.Codec),
-			formatDefaultTTL(t.TTLSeconds), formatKeys(t), formatBytes(t.Bytes), formatRate(t.RequestsPerSecond),
-			formatLatency(t.P99Seconds), formatNodeCount(len(t.DeclaredBy)))
+			formatDefaultTTL(t.TTLSeconds), formatKeys(t), about(formatBytes(t.Bytes)),
+			formatRate(t.RequestsPerSecond), formatLatency(t.P99Seconds), formatNodeCount(len(t.DeclaredBy)))
 	}
 	return w.Flush()
 }
@@ -56,6 +58,21 @@ func warnOfMissingNodes(out io.Writer, nodes []tableapi.MissingNode) {
 	for _, node := range nodes {
 		safePrintf(out, "warning: the figures do not include %s: %s\n", node.ID, node.Error)
 	}
+}
+
+func warnOfOutdatedSizes(out io.Writer, tables ...tableapi.TableStats) {
+	if slices.ContainsFunc(tables, func(t tableapi.TableStats) bool { return t.SizeOutdated }) {
+		safePrintf(out, "warning: a node is still counting, so the keys and sizes may be far off: ask again later\n")
+	}
+}
+
+// formatBacklog returns, for example, "about 1,200 keys queued; the oldest has waited 1m30s".
+func formatBacklog(backlog tableapi.ReconcileBacklog) string {
+	if backlog.QueuedKeys == 0 {
+		return "no keys queued"
+	}
+	wait := time.Duration(backlog.OldestWaitSeconds * float64(time.Second)).Round(100 * time.Millisecond)
+	return about(formatKeyCount(int(backlog.QueuedKeys))) + " queued; the oldest has waited " + wait.String()
 }
 
 func formatCodec(name string) string { return cmp.Or(name, "unknown") }

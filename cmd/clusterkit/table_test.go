@@ -264,7 +264,7 @@ func TestTableList_ShowsTheReport(t *testing.T) {
 	report, err := json.Marshal(tableapi.TableReport{
 		WindowSeconds: 10,
 		Tables: []tableapi.TableStats{
-			{Name: "idle\x1b[2J", Codec: "raw"},
+			{Name: "idle\x1b[2J", Codec: "raw", SizeOutdated: true},
 			{Name: "users", Codec: "cbor", TTLSeconds: 90, Keys: 1200, Bytes: 96 << 10, RequestsPerSecond: 1950.5,
 				ReadsPerSecond: 1900, WritesPerSecond: 50.5, P99Seconds: 0.0021},
 		},
@@ -278,8 +278,25 @@ func TestTableList_ShowsTheReport(t *testing.T) {
 	})}
 	compact := func(text string) string { return strings.Join(strings.Fields(text), " ") }
 	wantContains(t, "list", compact(n.run(exitOK, "do not include b", "list")),
-		"users table cbor 1m30s 1,200 96.0 KiB 1,951 2.10 ms")
+		"users table cbor 1m30s about 1,200 about 96.0 KiB 1,951 2.10 ms")
+	n.run(exitOK, "still counting", "list")
 	n.run(exitOK, `"keys": 1200`, "list -o json")
+}
+
+func TestTableDescribe_MarksEstimatesAndShowsTheBacklog(t *testing.T) {
+	t.Parallel()
+	const table = `{"name":"jobs","keys":1200,"bytes":2048,"size_outdated":true,
+		"reconcile":{"queued_keys":900,"oldest_wait_seconds":90.04}}`
+	addr := startFakeNode(t, map[string]http.HandlerFunc{
+		"/tables/jobs": respondWith(http.StatusOK, "application/json", table),
+	})
+	for command, want := range map[string][]string{
+		"describe": {"about 1,200\n", "about 2.0 KiB\n", "about 900 keys queued; the oldest has waited 1m30s\n"},
+		"drop":     {"has about 1,200 keys (about 2.0 KiB)"},
+	} {
+		_, out, stderr := runCLI(t.Context(), "table", command, "jobs", "--addr", addr)
+		wantContains(t, command, out+stderr, append(want, "still counting")...)
+	}
 }
 
 func TestProgressLine_IsSilentAtFirstAndThenLimited(t *testing.T) {
