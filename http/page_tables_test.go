@@ -124,6 +124,7 @@ func (n *shopNode) report() tableapi.TableReport {
 		table("orders", "protobuf", 2_418_977, 1630<<20, 910, 215, 0.0048),
 		table("sessions", "raw", 96_402, 23<<20, 8400, 620, 0.0012),
 	}
+	report.Tables[1].Reconcile = &tableapi.ReconcileBacklog{QueuedKeys: 1840, OldestWaitSeconds: 12.3}
 	report.Tables[2].TTLSeconds = 1800
 	primaries := make(map[string]bool)
 	for i, p := range n.Topology().Partitions {
@@ -134,7 +135,7 @@ func (n *shopNode) report() tableapi.TableReport {
 	}
 	for i, id := range slices.Sorted(maps.Keys(primaries)) {
 		report.Nodes = append(report.Nodes, tableapi.NodeStats{
-			ID: id, DiskBytes: int64(590+17*i) << 20,
+			ID: id, DiskBytes: int64(590+17*i) << 20, DiskFreeBytes: int64(19_400-170*i) << 20,
 		})
 	}
 	report.Nodes[2].Stalled = true
@@ -168,7 +169,7 @@ func openShop(t *testing.T) tab {
 	h := New(Config{Node: shop, Started: time.Now(), Access: Access{Authorize: BearerTokens("secret")}})
 	pageURL, _ := serveDashboard(t, withTables(h, shop.report))
 	page := browser.open(pageURL)
-	page.await(isLive + " && " + shows("#tables", "carts cbor 184,210 61.0 MiB"))
+	page.await(isLive + " && " + shows("#tables", "carts cbor about 184,210 about 61.0 MiB"))
 	return page
 }
 
@@ -258,8 +259,8 @@ func TestPage_ShowsAStateMachine(t *testing.T) {
 	}
 	pageURL, _ := serveDashboard(t, withTables(newTestHandler(f), func() tableapi.TableReport { return report }))
 	page := browser.open(pageURL)
-	page.await(shows("#tables", "ledger state machine · log 2.0 KiB · cbor – 3.0 MiB"))
-	page.await(shows("#copies", "partition-3, state machine ledger node-2 1.0 MiB"))
+	page.await(shows("#tables", "ledger state machine · log about 2.0 KiB · cbor – about 3.0 MiB"))
+	page.await(shows("#copies", "partition-3, state machine ledger node-2 about 1.0 MiB"))
 	const browsable = `[...document.querySelectorAll("#tables button, #keys-table option")]
 		.map(element => element.textContent).join()`
 	page.await(browsable + ` === "carts,carts"`)
@@ -276,7 +277,7 @@ func TestPage_CountsNoKeysOfAStateMachine(t *testing.T) {
 	pageURL, _ := serveDashboard(t, handler)
 	page := browser.open(pageURL)
 	page.await(shows("#tiles", "3.0 MiB 1 state machine"))
-	page.await(`document.querySelector("#grid .p").title.endsWith("\n3.0 MiB")`)
+	page.await(`document.querySelector("#grid .p").title.endsWith("\nabout 3.0 MiB")`)
 }
 
 // TestPage_Tables also writes the screenshot for the documentation.
@@ -284,6 +285,7 @@ func TestPage_Tables(t *testing.T) {
 	page := openShop(t)
 	page.await(shows("#tables", "3.10 ms") + " && " + shows("#problems", "node-5 is down"))
 	page.await(shows("#problems", "writes on node-3 wait") + " && " + shows("#nodes", "node-3 slow"))
+	page.await(shows("#tables", "4.80 ms about 1,840 12 s") + " && " + shows("#nodes", "590 MiB 18.9 GiB"))
 	const hottest = `[...document.querySelectorAll('#grid [data-heat="6"]')].map(cell => cell.dataset.id).join()`
 	page.await(hottest + ` === "partition-21"`)
 	page.eval(`document.querySelector('[value="size"]').click()`)

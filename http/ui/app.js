@@ -4,7 +4,8 @@
 // It loads nothing from other origins.
 
 import {
-  $, apiFetch, el, formatBytes, formatCount, formatLatency, formatRate, formatTime, isRefusal, plural, sum, tokens,
+  $, about, apiFetch, el, formatBytes, formatCount, formatLatency, formatRate, formatTime, isRefusal, plural, sum,
+  tokens,
 } from "./common.js";
 import {awaitedQuorum, failovers, formatStage, refreshFailovers} from "./failovers.js";
 import {describeBalancing, latest, load, pollStatus, showStatus} from "./status.js";
@@ -408,7 +409,7 @@ function requestsTile() {
 function dataTile() {
   if (!stats.isKnown) return unknownTile("Data");
   return tile({
-    title: "Data",
+    title: "Data, estimated",
     value: formatBytes(tablesTotal("bytes")),
     note: [
       hasKeys() && `about ${plural(tablesTotal("keys"), "key")}`,
@@ -600,6 +601,7 @@ function nodeRow(node, counts, bar) {
     el("td", "num", isKnown() ? String(counts.primaries) : "?"),
     isKnown() ? replicasCell(counts) : el("td", "num", "?"),
     diskCell(stats.nodes.get(node.id)),
+    freeSpaceCell(stats.nodes.get(node.id)),
     el("td", "share", bar),
   );
 }
@@ -628,10 +630,17 @@ function diskCell(reported) {
   if (!reported) return cell;
   cell.title = [
     "without the log, which holds the latest writes",
-    reported.disk_free_bytes >= 0 && `${formatBytes(reported.disk_free_bytes)} free`,
     `fsync p99 ${formatLatency(reported.fsync_p99_seconds)}`,
     `replication lag ${formatLatency(reported.replication_lag_seconds)}`,
-  ].filter(Boolean).join("\n");
+  ].join("\n");
+  return cell;
+}
+
+function freeSpaceCell(reported) {
+  if (!stats.isKnown) return el("td", "num with-tables", "?");
+  if (!reported || reported.disk_free_bytes < 0) return el("td", "num with-tables", "–");
+  const cell = el("td", "num with-tables" + (reported.full ? " bad" : ""), formatBytes(reported.disk_free_bytes));
+  if (reported.full) cell.title = "too little for more data, because the node needs room to compact its files";
   return cell;
 }
 
@@ -676,8 +685,8 @@ function describeLoad(p) {
   const size = stats.partitions.get(p.id);
   return [
     hasLoad() && `${formatRate(measures.requests.of(p.id))} requests/s`,
-    size && hasKeys() && `${formatCount(size.keys)} keys`,
-    size && formatBytes(size.bytes),
+    size && hasKeys() && about(plural(size.keys, "key")),
+    size && about(formatBytes(size.bytes)),
   ].filter(Boolean).join(", ");
 }
 

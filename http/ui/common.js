@@ -28,6 +28,9 @@ export function formatBytes(bytes) {
   return `${bytes.toFixed(unit > 0 && bytes < 100 ? 1 : 0)} ${units[unit]}`;
 }
 
+// about marks a formatted figure as an estimate.
+export const about = figure => `about ${figure}`;
+
 // formatLatency formats a duration in seconds. Zero means that there was no sample.
 export function formatLatency(seconds) {
   if (!seconds) return "–";

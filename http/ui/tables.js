@@ -1,6 +1,6 @@
 // The list of tables. Their report also has the sizes of the partitions and the disks of the nodes.
 
-import {$, el, formatBytes, formatCount, formatLatency, formatRate} from "./common.js";
+import {$, about, el, formatBytes, formatCount, formatLatency, formatRate} from "./common.js";
 import {browse, setTableNames} from "./keys.js";
 
 const historyLength = 30; // the number of rates in a table's chart
@@ -48,7 +48,9 @@ export const hasKeys = () => !stats.tables.every(isMachine);
 function drawTables(windowSeconds) {
   const names = stats.tables.map(t => t.name);
   document.body.classList.toggle("has-tables", names.length > 0);
-  $("tables-note").textContent = `last ${Math.round(windowSeconds)} s`;
+  document.body.classList.toggle("has-backlog", stats.tables.some(table => table.reconcile));
+  const caveat = stats.tables.some(table => table.size_outdated) ? " · still counting, so sizes may be far off" : "";
+  $("tables-note").textContent = `last ${Math.round(windowSeconds)} s${caveat}`;
   const hasRow = table => rows.has(table.name) && rows.get(table.name).kind === table.kind;
   if (names.length !== rows.size || !stats.tables.every(hasRow)) {
     const kept = stats.tables.map(table => [table.name, hasRow(table) ? rows.get(table.name) : newRow(table)]);
@@ -65,7 +67,7 @@ function drawCopies(copies) {
   $("copies").replaceChildren(...copies.map(copy => el("tr", "",
     el("td", "", copy.machine ? `${copy.partition}, state machine ${copy.machine}` : copy.partition),
     el("td", "", copy.node),
-    el("td", "num", formatBytes(copy.bytes_left)),
+    el("td", "num", about(formatBytes(copy.bytes_left))),
     el("td", "num", `${formatBytes(Math.round(copy.bytes_per_second))}/s`),
     copy.falling_behind ? el("td", "num bad", "falling behind") : el("td", "num", formatTimeLeft(copy.seconds_left)),
   )));
@@ -73,8 +75,12 @@ function drawCopies(copies) {
 
 function formatTimeLeft(seconds) {
   if (seconds < 0) return "no estimate yet";
+  return about(formatDuration(Math.max(1, seconds)));
+}
+
+function formatDuration(seconds) {
   const [length, unit] = [[3600, "h"], [60, "min"]].find(([n]) => seconds >= 2 * n) || [1, "s"];
-  return `about ${Math.max(1, Math.round(seconds / length))} ${unit}`;
+  return `${Math.round(seconds / length)} ${unit}`;
 }
 
 // newRow returns an empty row. A state machine has no keys to browse, so its name is no button.
@@ -95,7 +101,7 @@ function browseButton(name) {
 function drawRow(row, table) {
   row.history = [...row.history, table.requests_per_second].slice(-historyLength);
   row.traits.textContent = [
-    isMachine(table) && `state machine · log ${formatBytes(table.log_bytes || 0)}`,
+    isMachine(table) && `state machine · log ${about(formatBytes(table.log_bytes || 0))}`,
     table.codec || "unknown codec",
     table.ttl_seconds > 0 && `TTL ${formatTTL(table.ttl_seconds)}`,
     table.primary_only && "primary only",
@@ -104,20 +110,32 @@ function drawRow(row, table) {
   ].filter(Boolean).join(" · ");
   while (row.element.children.length > 1) row.element.lastChild.remove();
   row.element.append(
-    el("td", "num", isMachine(table) ? "–" : formatCount(table.keys)),
-    el("td", "num", formatBytes(table.bytes)),
+    el("td", "num", isMachine(table) ? "–" : about(formatCount(table.keys))),
+    el("td", "num", about(formatBytes(table.bytes))),
     el("td", "num", formatRate(table.reads_per_second)),
     el("td", "num", formatRate(table.writes_per_second)),
     el("td", table.errors_per_second > 0 ? "num bad" : "num dim", formatRate(table.errors_per_second)),
     el("td", "num", formatLatency(table.p99_seconds)),
+    ...backlogCells(table.reconcile),
     el("td", "", chart(row.history)),
   );
+}
+
+// backlogCells returns the size and the age of a backlog. A table without a Reconcile function has none.
+function backlogCells(backlog) {
+  const cell = (text, style = "") => el("td", `num with-backlog ${style}`, text);
+  if (!backlog?.queued_keys) return [cell(backlog ? "0" : "–", "dim"), cell("–", "dim")];
+  return [cell(about(formatCount(backlog.queued_keys))), cell(formatDuration(backlog.oldest_wait_seconds))];
 }
 
 function drawUnknownRow(row) {
   row.history = [];
   row.traits.textContent = "";
-  for (const cell of row.element.querySelectorAll(".num")) cell.replaceWith(el("td", "num dim", "?"));
+  for (const cell of row.element.querySelectorAll(".num")) {
+    cell.textContent = "?";
+    cell.classList.remove("bad");
+    cell.classList.add("dim");
+  }
   row.element.lastChild.replaceChildren();
 }
 
