@@ -50,21 +50,8 @@ func TestRole_Decisions(t *testing.T) {
 		t.Error("grants must open exactly the protocol of tables")
 	}
 	empty := clientWith(nil)
-	if empty.CanRead("a", "") || empty.CanSee("a") || empty.CanWriteTag("a") || empty.CanOpen(TableProtocol) {
+	if empty.CanRead("a", "") || empty.CanOpen(TableProtocol) {
 		t.Error("a role without grants has a permission")
-	}
-}
-
-func TestRole_CanWriteTag(t *testing.T) {
-	t.Parallel()
-	for prefix, want := range map[string]bool{
-		"": true, "user/": true, "{": true, "{ac": true, "{acme}": true, "a/{acme}/b": true,
-		"{acme2": false, "{other}": false, "{}": false, "{other}{acme}": false,
-	} {
-		client := clientWith([]Grant{{Table: "t", Prefix: prefix, Write: true}, {Table: "t"}})
-		if got := client.CanWriteTag("acme"); got != want {
-			t.Errorf("prefix %q: got %t, want %t", prefix, got, want)
-		}
 	}
 }
 
@@ -82,14 +69,10 @@ func TestRole_Properties(t *testing.T) {
 		extended := clientWith(append([]Grant{grant.Draw(t, "extra")}, client.role.Grants...))
 		name, suffix := text.Draw(t, "name"), text.Draw(t, "suffix")
 		read, write := client.CanRead("t", name), client.CanWrite("t", name)
-		_, afterBrace, _ := strings.Cut(name, "{")
-		tag, _, closed := strings.Cut(afterBrace, "}")
 		for property, holds := range map[string]bool{
 			"writing includes reading":       !write || read,
-			"reading includes seeing":        !read || client.CanSee("t"),
 			"a prefix includes its keys":     !read || client.CanRead("t", name+suffix),
 			"a grant removes no permission":  !write || extended.CanWrite("t", name),
-			"a writable key allows its tag":  !write || !closed || tag == "" || client.CanWriteTag(tag),
 			"everything includes each table": !client.CanRead(Any, "") || read,
 		} {
 			if !holds {

@@ -29,56 +29,35 @@ func (c *Client) Identity() Identity {
 	return c.identity
 }
 
+// Grants returns what the client may read and write. The caller must not modify the result.
+func (c *Client) Grants() []Grant {
+	if c == nil {
+		return []Grant{{Table: Any, Write: true}}
+	}
+	return c.role.Grants
+}
+
 // CanRead reports whether the client may read the key name, and therefore every key that starts with name.
 // With the table Any and an empty name, it reports whether the client may read everything.
 func (c *Client) CanRead(table, name string) bool {
 	return c == nil || slices.ContainsFunc(c.role.Grants, func(g Grant) bool {
-		return g.coversTable(table) && strings.HasPrefix(name, g.Prefix)
+		return g.CoversTable(table) && strings.HasPrefix(name, g.Prefix)
 	})
 }
 
 // CanWrite is like CanRead for writing. No role may write an internal table.
 func (c *Client) CanWrite(table, name string) bool {
 	return c == nil || slices.ContainsFunc(c.role.Grants, func(g Grant) bool {
-		return g.Write && isApplicationTable(table) && g.coversTable(table) && strings.HasPrefix(name, g.Prefix)
+		return g.Write && isApplicationTable(table) && g.CoversTable(table) && strings.HasPrefix(name, g.Prefix)
 	})
-}
-
-// CanWriteTag reports whether the client may write at least one key with the hash tag.
-func (c *Client) CanWriteTag(tag string) bool {
-	return c == nil || slices.ContainsFunc(c.role.Grants, func(g Grant) bool { return g.Write && g.coversTag(tag) })
-}
-
-// IsReadOnly reports whether the client may write no key.
-func (c *Client) IsReadOnly() bool {
-	return c != nil && !slices.ContainsFunc(c.role.Grants, func(g Grant) bool { return g.Write })
-}
-
-// CanSee reports whether the client may read any key of the table, and so may learn the table's name and type.
-func (c *Client) CanSee(table string) bool {
-	return c == nil || slices.ContainsFunc(c.role.Grants, func(g Grant) bool { return g.coversTable(table) })
 }
 
 // CanOpen reports whether the client may open a client stream with the protocol.
 func (c *Client) CanOpen(protocol string) bool {
 	if protocol == TableProtocol {
-		return c == nil || len(c.role.Grants) > 0
+		return len(c.Grants()) > 0
 	}
 	return c == nil || slices.Contains(c.role.Streams, Any) || slices.Contains(c.role.Streams, protocol)
-}
-
-// WritablePrefixes returns the prefixes of the keys of an application's table that the client may write.
-func (c *Client) WritablePrefixes(table string) []string {
-	if c == nil {
-		return []string{""}
-	}
-	var prefixes []string
-	for _, grant := range c.role.Grants {
-		if grant.Write && grant.coversTable(table) {
-			prefixes = append(prefixes, grant.Prefix)
-		}
-	}
-	return prefixes
 }
 
 // CanOperate reports whether the client may change the cluster.

@@ -34,15 +34,8 @@ type Grant struct {
 	Write  bool
 }
 
-func (g Grant) coversTable(table string) bool { return g.Table == Any || g.Table == table }
-
-// coversTag reports whether a key with the hash tag can start with the prefix. A key's tag is the text between
-// its first "{" and the next "}".
-func (g Grant) coversTag(tag string) bool {
-	beforeTag, _, hasBrace := strings.Cut(g.Prefix, "{")
-	throughTag := beforeTag + "{" + tag + "}"
-	return !hasBrace || strings.HasPrefix(throughTag, g.Prefix) || strings.HasPrefix(g.Prefix, throughTag)
-}
+// CoversTable reports whether the grant applies to a table.
+func (g Grant) CoversTable(table string) bool { return g.Table == Any || g.Table == table }
 
 // isApplicationTable reports whether an application could declare the table. The name of an internal table
 // starts with a control character.

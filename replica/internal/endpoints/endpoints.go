@@ -16,6 +16,7 @@ import (
 	ckhttp "github.com/skshohagmiah/clusterkit/http"
 	"github.com/skshohagmiah/clusterkit/internal/auth/access"
 	"github.com/skshohagmiah/clusterkit/raftstore/fsm"
+	"github.com/skshohagmiah/clusterkit/replica/internal/policy"
 	"github.com/skshohagmiah/clusterkit/replica/tableapi"
 )
 
@@ -80,7 +81,7 @@ func (s server) keysEndpoint(method string) ckhttp.Endpoint {
 // seesTable is the rule for a table's record. Unlike GET /tables it needs a role, because it shows the names of fields.
 func seesTable(client *access.Client, r *http.Request) (allowed bool, action string) {
 	name := r.PathValue("table")
-	return client.CanOperate() || client.CanSee(name), fmt.Sprintf("describe table %.130q", name)
+	return client.CanOperate() || policy.CanSee(client, name), fmt.Sprintf("describe table %.130q", name)
 }
 
 // writesTable returns the rule that an operator may also write all keys of the table in the path.

@@ -27,7 +27,7 @@ func Denial(c *access.Client, request *protocol.Request) (denial string) {
 		case protocol.OpGet, protocol.OpGetStale, protocol.OpWatchKey, protocol.OpQuery, protocol.OpWatchQuery:
 			allowed = c.CanRead(key.Table, key.Name)
 		case protocol.OpDescribe:
-			if c.CanSee(key.Table) {
+			if CanSee(c, key.Table) {
 				continue
 			}
 			return c.Denial(fmt.Sprintf("use table %.130q", key.Table))
@@ -89,7 +89,7 @@ func ownsScope(c *access.Client, scope protocol.Key) bool {
 		return c.CanWrite(scope.Table, scope.Name)
 	}
 	tag, tagged := protocol.HashTag(scope.Name)
-	return tagged && c.CanWriteTag(tag)
+	return tagged && canWriteTag(c, tag)
 }
 
 // WritableClaims returns the parts of the claims that a client may write. A claim delays other writers, so permission
@@ -113,7 +113,7 @@ func appendWritableRanges(ranges []protocol.Read, c *access.Client, claim protoc
 	if c.CanWrite(claim.Key.Table, claim.Key.Name) {
 		return append(ranges, claim)
 	}
-	for _, prefix := range c.WritablePrefixes(claim.Key.Table) {
+	for _, prefix := range WritablePrefixes(c, claim.Key.Table) {
 		if strings.HasPrefix(prefix, claim.Key.Name) && c.CanWrite(claim.Key.Table, prefix) {
 			part := claim
 			part.Key.Name = prefix

@@ -8,6 +8,7 @@ import (
 	"strings"
 
 	"github.com/skshohagmiah/clusterkit/internal/topology"
+	"github.com/skshohagmiah/clusterkit/replica/internal/policy"
 	"github.com/skshohagmiah/clusterkit/replica/internal/protocol"
 	"github.com/skshohagmiah/clusterkit/replica/internal/router"
 	"github.com/skshohagmiah/clusterkit/replica/internal/stats"
@@ -176,7 +177,7 @@ func (c *catalog) describe(in *incoming) {
 	name := in.Request.Keys[0].Table
 	in.Response.Result, _ = json.Marshal(c.tables[name].Format) // The type always has a JSON form.
 	in.Response.Revision = uint64(c.tables[name].FormatID)
-	for _, prefix := range in.client.WritablePrefixes(name) {
+	for _, prefix := range policy.WritablePrefixes(in.client, name) {
 		in.Response.Records = append(in.Response.Records, protocol.Record{Name: prefix})
 	}
 }

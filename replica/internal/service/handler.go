@@ -382,7 +382,7 @@ func (in *incoming) admitClient() bool {
 	}
 	request.ForClient = request.ForClient || in.client != nil
 	request.Priority.Claims = policy.WritableClaims(in.client, request.Priority.Claims)
-	in.ReadOnly = in.client.IsReadOnly()
+	in.ReadOnly = policy.IsReadOnly(in.client)
 	if request.Op == protocol.OpWrite && request.Write.Scope.IsTagScope() {
 		for i := range request.Write.Calls {
 			call := &request.Write.Calls[i]
