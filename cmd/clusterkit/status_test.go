@@ -63,7 +63,9 @@ func TestStatus_ShowsEachPart(t *testing.T) {
 			"copies",
 			`"tables":{"copies":[{"partition":"partition-1","node":"node-1","bytes_left":2048,"seconds_left":90.2},
 				{"seconds_left":-1,"falling_behind":true},{"seconds_left":-1}]}`,
-			[]string{"partition-1 to node-1: about 2.0 KiB left, about 1m30s", "left, falling behind", "no estimate yet"},
+			[]string{
+				"partition-1 to node-1: about 2.0 KiB left, about 1m30s", "left, falling behind", "no estimate yet",
+			},
 		},
 		{
 			"singletons",

@@ -21,7 +21,8 @@ func TestNodeReport_MatchesTheGoldenFile(t *testing.T) {
 	golden.JSON(t, "testdata/v5-report.json", map[string]exchange{ReportProtocol: {request, nodeReport{
 		WindowSeconds: 10, Partitions: []tableapi.PartitionStats{{}},
 		Tables: []tableReport{{
-			LogBytes: 9, SizeOutdated: true, Reconcile: &tableapi.ReconcileBacklog{QueuedKeys: 3, OldestWaitSeconds: 1.5},
+			LogBytes: 9, SizeOutdated: true,
+			Reconcile: &tableapi.ReconcileBacklog{QueuedKeys: 3, OldestWaitSeconds: 1.5},
 		}},
 		Node:        tableapi.NodeStats{Full: true, Stalled: true},
 		Differences: []string{"TTL"},

@@ -74,9 +74,9 @@ func TestEstimateSize(t *testing.T) {
 		"one large tag":   {keys: 50_000, tags: 1, maxRead: 50_000},
 		"few large tags":  {keys: 50_000, tags: 10, maxRead: 50_000},
 
-		"a tenant among spread keys":   {keys: 100_000, tenantKeys: 56_000, maxRead: 70_000, maxError: 0.05},
-		"a tenant among small tags":    {keys: 100_000, tenantKeys: 56_000, tags: 5000, maxRead: 80_000, maxError: 0.05},
-		"a tenant that is in no files": {keys: 12_000, tenantKeys: 7000, inMemory: true, maxRead: 12_000},
+		"a tenant among keys":  {keys: 100_000, tenantKeys: 56_000, maxRead: 70_000, maxError: 0.05},
+		"a tenant among tags":  {keys: 100_000, tenantKeys: 56_000, tags: 5000, maxRead: 80_000, maxError: 0.05},
+		"a tenant in no files": {keys: 12_000, tenantKeys: 7000, inMemory: true, maxRead: 12_000},
 	} {
 		store := &sortedKeys{value: append(format.Record{Revision: 1}.AppendHeader(nil), "value"...)}
 		store.inMemory = test.inMemory
