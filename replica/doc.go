@@ -60,7 +60,8 @@
 //
 // The cluster refuses a build, and a client gets [ErrTypeMismatch], if a field keeps its Go name but changes its stored
 // name, unless another field has the old stored name. Two fields may therefore swap their stored names, which swaps
-// their values. With protobuf, the stored name is the field's number. The tags of a custom codec are not checked.
+// their values. With protobuf, the stored name is the field's number. A custom codec is checked if it
+// names fields by their cbor or json tags. The fields of a type that encodes itself are not checked.
 //
 // An update preserves the stored fields that its program does not know. It fails with [ErrTypeMismatch] if it cannot
 // tell where they belong, for example because it has changed or removed the element of a slice that had them.

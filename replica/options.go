@@ -21,7 +21,8 @@ const (
 )
 
 // Codec converts values to and from bytes. Its methods must be safe for concurrent use.
-// A table reads back every value that a custom Codec has encoded before it stores the value.
+// A table reads back every value that a custom Codec has encoded before it stores the value. Its declaration also
+// passes the Codec a small struct of another type, to learn which tags name the fields. The Codec may refuse that.
 type Codec interface {
 	// Name identifies the encoding in 1 to 128 printable bytes. It must be the same on all nodes and clients.
 	Name() string

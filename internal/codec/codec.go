@@ -109,8 +109,12 @@ func For[V any](c Codec) (*Typed[V], error) {
 		}
 		t.shape = root
 	}
-	t.schema.addShape(root)
-	if t.format == customFormat {
+	if t.format != customFormat {
+		t.schema.addShape(root)
+	} else if naming := namingOf(c); naming != nil {
+		t.schema.addShape(naming.shapeOf(typ))
+	} else {
+		t.schema.addShape(root)
 		t.schema.GoNames = nil
 	}
 	t.readBack = in.readBack || t.format != cborFormat
@@ -120,6 +124,36 @@ func For[V any](c Codec) (*Typed[V], error) {
 		t.copier = newCopier(typ, map[reflect.Type]*copier{})
 	}
 	return t, nil
+}
+
+// namingOf returns the built-in format whose tags name the fields of a custom codec, or nil. It finds out by
+// experiment, because the codec may wrap another: does it read one Go field from a different one with the same tag?
+func namingOf(c Codec) *format {
+	type written struct {
+		// A codec that goes by the order of the fields reads these two, which are false.
+		First, Second bool
+		ByCBOR        bool `cbor:"a"`
+		ByJSON        bool `json:"b"`
+	}
+	var read struct {
+		HasCBORTags   bool `cbor:"a"`
+		HasJSONTags   bool `json:"b"`
+		Third, Fourth bool
+	}
+	_ = guard.Call(func() error { // A codec for only one type fails, which leaves read empty.
+		data, err := c.Marshal(&written{ByCBOR: true, ByJSON: true})
+		if err != nil {
+			return err
+		}
+		return c.Unmarshal(data, &read)
+	})
+	switch {
+	case read.HasCBORTags && read.HasJSONTags:
+		return cborFormat
+	case read.HasJSONTags:
+		return jsonFormat
+	}
+	return nil
 }
 
 func defaultCodec(typ reflect.Type) Codec {

@@ -251,7 +251,7 @@ type schema struct {
 	Version int               `json:"version,omitempty"`
 	Codec   string            `json:"codec"`
 	Kinds   map[string]string `json:"kinds"`
-	// GoNames is as in topology.TableFormat. It is empty for a custom codec, whose names for fields are unknown.
+	// GoNames is as in topology.TableFormat. It is empty for a custom codec that ignores cbor and json tags.
 	GoNames map[string][]string `json:"go_names,omitempty"`
 }
 

@@ -1,6 +1,9 @@
 package codec
 
 import (
+	"bytes"
+	"encoding/binary"
+	"encoding/gob"
 	"strings"
 	"testing"
 
@@ -61,7 +64,7 @@ func TestFormat_RefusesAnotherStoredNameAndPrintsTheTag(t *testing.T) {
 		Email string
 		Plan  string `cbor:"-"`
 	}
-	custom := struct{ Codec }{JSON}
+	custom, wrappedCBOR := wrappingCodec{JSON}, wrappingCodec{CBOR}
 	plan, tier := formatOf[planAsPlan](CBOR), formatOf[planAsTier](CBOR)
 	for _, tc := range []struct {
 		name            string
@@ -81,9 +84,59 @@ func TestFormat_RefusesAnotherStoredNameAndPrintsTheTag(t *testing.T) {
 		{"another Go name", plan, formatOf[tierAsPlan](CBOR), ""},
 		{"swapped", plan, formatOf[swapped](CBOR), ""},
 		{"no longer stored", plan, formatOf[skipped](CBOR), ""},
-		{"custom codec", formatOf[planAsPlan](custom), formatOf[planAsTier](custom), ""},
+		{"custom JSON", formatOf[planAsPlan](custom), formatOf[pinned](custom), "name it plan"},
+		{"custom CBOR", formatOf[planAsPlan](wrappedCBOR), formatOf[planAsTier](wrappedCBOR), "name it plan"},
+		{"the fix for custom CBOR", formatOf[planAsPlan](wrappedCBOR), formatOf[pinned](wrappedCBOR), ""},
+		{"gob", formatOf[planAsPlan](gobCodec{}), formatOf[planAsTier](gobCodec{}), ""},
+		{"by order", formatOf[planAsPlan](binaryCodec{}), formatOf[planAsTier](binaryCodec{}), ""},
+		{"for one type", formatOf[planAsPlan](planCodec{}), formatOf[planAsTier](planCodec{}), ""},
 	} {
 		wantFix(t, tc.name, tc.stored, tc.program, tc.fix)
+	}
+}
+
+type wrappingCodec struct{ Codec }
+
+func (wrappingCodec) Name() string { return "wrapper" }
+
+// These custom codecs ignore tags.
+type (
+	gobCodec    struct{}
+	binaryCodec struct{ gobCodec }
+	planCodec   struct{ gobCodec }
+)
+
+func (gobCodec) Name() string { return "custom" }
+
+func (gobCodec) Marshal(v any) ([]byte, error) {
+	var data bytes.Buffer
+	err := gob.NewEncoder(&data).Encode(v)
+	return data.Bytes(), err
+}
+
+func (gobCodec) Unmarshal(data []byte, v any) error {
+	return gob.NewDecoder(bytes.NewReader(data)).Decode(v)
+}
+
+func (binaryCodec) Marshal(v any) ([]byte, error) { return binary.Append(nil, binary.BigEndian, v) }
+
+func (binaryCodec) Unmarshal(data []byte, v any) error {
+	_, err := binary.Decode(data, binary.BigEndian, v)
+	return err
+}
+
+func (planCodec) Marshal(v any) ([]byte, error) { return []byte(v.(*planAsPlan).Plan), nil }
+
+func TestFormat_PrintsTheTagOfEachChangedField(t *testing.T) {
+	type retagged struct {
+		Email string `json:"mail"`
+		Plan  string `json:"tier"`
+	}
+	err := formatOf[planAsPlan](CBOR).CheckReader(formatOf[retagged](CBOR))
+	for _, fix := range []string{`tag it cbor:"Email"`, `tag it cbor:"plan"`} {
+		if err == nil || !strings.Contains(err.Error(), fix) {
+			t.Errorf("got %v, want the fix %q", err, fix)
+		}
 	}
 }
 

@@ -2,6 +2,7 @@ package topology
 
 import (
 	"cmp"
+	"errors"
 	"fmt"
 	"maps"
 	"slices"
@@ -193,16 +194,18 @@ func (f TableFormat) checkStoredNames(program TableFormat) error {
 			isLatest[fields[len(fields)-1]] = true
 		}
 	}
+	var errs []error
 	for _, path := range slices.Sorted(maps.Keys(stored)) {
 		for i, field := range stored[path] {
 			hasMovedOn := isLatest[field] && i < len(stored[path])-1
 			if newPaths[field] != "" && declared[path] == nil && !hasMovedOn {
-				return fmt.Errorf("the field %s is stored as %s in the table, but as %s in this program: %s",
-					field, path, newPaths[field], f.howToStoreAt(path))
+				errs = append(errs, fmt.Errorf("the field %s is stored as %s in the table, but as %s in this "+
+					"program: %s", field, path, newPaths[field], f.howToStoreAt(path)))
 			}
 		}
 	}
-	return nil
+	const maxListed = 50
+	return errors.Join(errs[:min(len(errs), maxListed)]...)
 }
 
 // checkFields compares the fields of one struct. A field with a new Go name and a new stored name looks like a removed
@@ -219,8 +222,8 @@ func (f TableFormat) checkFields(stored, declared []string) error {
 		}
 	}
 	if len(removed) == len(stored) && len(added) > 0 {
-		return fmt.Errorf("the table has the fields %s, but this program has only others: %s: if you renamed %s, %s",
-			ListFields(stored), ListFields(declared), stored[0], f.howToStoreAt(stored[0]))
+		return fmt.Errorf("the table has fields such as %s, but this program has only others, such as %s: "+
+			"if you renamed %s, %s", stored[0], added[0], stored[0], f.howToStoreAt(stored[0]))
 	}
 	return nil
 }
@@ -282,13 +285,4 @@ func (f TableFormat) fieldsByParent() map[string][]string {
 		}
 	}
 	return fields
-}
-
-// ListFields joins the positions of fields for a message. It omits the end of a long list.
-func ListFields(paths []string) string {
-	const maxListed = 5
-	if len(paths) > maxListed {
-		return fmt.Sprintf("%s and %d more", strings.Join(paths[:maxListed], ", "), len(paths)-maxListed)
-	}
-	return strings.Join(paths, ", ")
 }

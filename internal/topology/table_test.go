@@ -24,7 +24,7 @@ func TestTableFormat_CheckReader(t *testing.T) {
 		{"kind", "cbor value.A=int64", "cbor value.A=string", "value.A is int64 in the table, but string"},
 		{"added and removed", "cbor value.A=bool value.B=bool", "cbor value.B=bool value.C=bool", ""},
 		{"first field", "cbor value=struct", "cbor value=struct value.A=bool", ""},
-		{"another struct", "cbor value=struct value.A=bool", "cbor value=struct value.B=bool", "only others: value.B"},
+		{"another struct", "cbor value=struct value.A=bool", "cbor value=struct value.B=bool", "such as value.B"},
 		{"another element", "cbor value.A=list value.A[].B=bool", "cbor value.A=list value.A[].C=bool", "only others"},
 		{"new tag", "cbor value.A=bool value.UserID=bool", "cbor value.A=bool value.user_id=bool", "it value.user_id"},
 		{"new spelling", "json value.UserId=bool", "json value.UserID=bool", `tag it json:"UserId"`},

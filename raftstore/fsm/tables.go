@@ -5,7 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"hash/crc32"
-	"maps"
+	"reflect"
 	"slices"
 	"strings"
 	"time"
@@ -96,7 +96,7 @@ func (c TableDeclaration) check(t *topology.Topology) error {
 	if err := validateTable(c.Name, c.Options); err != nil {
 		return err
 	}
-	const alternative = "copy the values into a table with a new name; docs/tables.md describes the steps"
+	const alternative = "a field that may start empty can instead get a new Go name and a new stored name"
 	recorded := t.Table(c.Name)
 	if recorded == nil {
 		return nil
@@ -106,9 +106,9 @@ func (c TableDeclaration) check(t *topology.Topology) error {
 			c.Name, recorded.Options.Kind(), c.Options.Kind())
 	}
 	if err := recorded.Format.CheckReader(c.Format); err != nil && c.Options.StateMachine {
-		return fmt.Errorf("the commands of state machine %q: %w; a build may add new fields", c.Name, err)
+		return fmt.Errorf("the commands of state machine %q: %w; %s", c.Name, err, alternative)
 	} else if err != nil {
-		return fmt.Errorf("table %q: %w, or %s", c.Name, err, alternative)
+		return fmt.Errorf("table %q: %w; %s; docs/tables.md shows how to move to a new table", c.Name, err, alternative)
 	}
 	return nil
 }
@@ -154,13 +154,9 @@ func (d *draft) recordTable(name string, format topology.TableFormat, options to
 		table = *old
 	}
 	table.Format = table.Format.Merge(format)
-	if old == nil || !isSameFormat(old.Format, table.Format) {
+	if old == nil || !reflect.DeepEqual(old, &table) {
 		d.putTable(&table)
 	}
-}
-
-func isSameFormat(a, b topology.TableFormat) bool {
-	return a.Codec == b.Codec && maps.Equal(a.Kinds, b.Kinds) && maps.EqualFunc(a.GoNames, b.GoNames, slices.Equal)
 }
 
 // formatID returns a value for Table.FormatID.
@@ -213,7 +209,7 @@ func (c AlterTable) apply(d *draft) Outcome {
 		}
 		table.Version = *c.Version
 	}
-	if table.Options == old.Options && table.Version == old.Version && isSameFormat(old.Format, table.Format) {
+	if reflect.DeepEqual(old, &table) {
 		return unchanged("the table already has these options")
 	}
 	d.putTable(&table)

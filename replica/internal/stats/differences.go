@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"maps"
 	"slices"
+	"strings"
 
 	"github.com/skshohagmiah/clusterkit/internal/topology"
 )
@@ -30,7 +31,16 @@ func Differences(t *topology.Table, declared topology.Table) []string {
 		}
 	}
 	if len(missing) > 0 {
-		differences = append(differences, "the table has "+topology.ListFields(missing)+", which the program ignores")
+		differences = append(differences, "the table has "+listFields(missing)+", which the program ignores")
 	}
 	return differences
+}
+
+// listFields joins the positions of fields for a message. It omits the end of a long list.
+func listFields(paths []string) string {
+	const maxListed = 5
+	if len(paths) > maxListed {
+		return fmt.Sprintf("%s and %d more", strings.Join(paths[:maxListed], ", "), len(paths)-maxListed)
+	}
+	return strings.Join(paths, ", ")
 }
