@@ -2,6 +2,7 @@ package replica
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"strings"
 	"sync"
@@ -198,4 +199,69 @@ func TestReconcile_SeesTheLatestValueOfKeysThatTheQueueHadNoRoomFor(t *testing.T
 			})
 		})
 	}
+}
+
+func TestReconcile_QuickTenantWaitsOneCallBesideManyDeadOnes(t *testing.T) {
+	const dueAfter = 45 * time.Second
+	for name, test := range map[string]struct {
+		deadTenants, deadKeys, quickKeys int
+		isTimer                          bool
+	}{
+		"timers beside more tenants than their share": {20, 100, 100, true},
+		"changes beside more tenants than workers":    {70, 20, 100, false},
+		"both overflow": {1, 2 * tenantQueueLimit, 2 * tenantQueueLimit, false},
+	} {
+		t.Run(name, func(t *testing.T) {
+			var due time.Time
+			var quickCalls atomic.Int64
+			send := func(ctx context.Context, key string, _ int) (time.Duration, error) {
+				if strings.HasPrefix(key, "{dead") {
+					wakeup.Sleep(ctx, deadServerTimeout)
+					return 0, errors.New("the server is dead")
+				}
+				if wait := time.Until(due); wait > 0 {
+					return wait, nil
+				}
+				quickCalls.Add(1)
+				return 0, nil
+			}
+			runTenants(t, 1, send, func(l jobsLab) {
+				due = time.Now().Add(dueAfter)
+				if test.isTimer {
+					l.addKeys("{quick}/%d", test.quickKeys)
+					time.Sleep(time.Second)
+				}
+				for tenant := range test.deadTenants {
+					l.addKeys(fmt.Sprintf("{dead-%d}/%%d", tenant), test.deadKeys)
+				}
+				time.Sleep(time.Until(due))
+				if !test.isTimer {
+					l.addKeys("{quick}/%d", test.quickKeys)
+				}
+				l.Await(deadServerTimeout+time.Second, "the quick tenant has its calls", func() bool {
+					return quickCalls.Load() >= int64(test.quickKeys)
+				})
+			})
+		})
+	}
+}
+
+func TestReconcile_KeysThatAlwaysChangeDoNotHideTheOthersOfTheirTag(t *testing.T) {
+	const hotKeys, coldKeys = 300, 2 * tenantQueueLimit
+	var jobs atomic.Pointer[Table[int]]
+	var coldCalls atomic.Int64
+	send := func(ctx context.Context, key string, attempts int) (time.Duration, error) {
+		if strings.Contains(key, "cold") {
+			coldCalls.Add(1)
+			return 0, nil
+		}
+		defer wakeup.Sleep(ctx, time.Second)
+		return 0, jobs.Load().Set(ctx, key, attempts+1)
+	}
+	runTenants(t, 1, send, func(l jobsLab) {
+		jobs.Store(l.jobs())
+		l.addKeys("{acme}/hot/%d", hotKeys)
+		l.addKeys("{acme}/cold/%d", coldKeys)
+		l.Await(2*time.Minute, "the cold keys have their calls", func() bool { return coldCalls.Load() >= coldKeys })
+	})
 }

@@ -28,7 +28,7 @@ func TestTableFormat_CheckReader(t *testing.T) {
 		{"another element", "cbor value.A=list value.A[].B=bool", "cbor value.A=list value.A[].C=bool", "only others"},
 		{"new tag", "cbor value.A=bool value.UserID=bool", "cbor value.A=bool value.user_id=bool", "it value.user_id"},
 		{"new spelling", "json value.UserId=bool", "json value.UserID=bool", `tag it json:"UserId"`},
-		{"with a custom codec", "gob value.UserId=bool", "gob value.UserID=bool", "name it UserId"},
+		{"with a custom codec", "gob value.UserId=bool", "gob value.UserID=bool", "name it UserId, or"},
 		{"renamed only field", "cbor value.A=bool", "cbor value.B=bool", `if you renamed value.A, tag it cbor:"A"`},
 		{"wider", "json value=uint32", "json value=int64", ""},
 		{"narrower", "cbor value=int64", "cbor value=int32", "but int32"},

@@ -18,7 +18,7 @@ import (
 var features = []feature{
 	{
 		name: "tables", dataDirs: []string{tablesDir}, hasTables: true, hasArchiver: true,
-		declare: declareTables, check: verifyTables,
+		declare: declareTables, check: verifyTablesAndScans,
 	},
 	{name: "methods", dataDirs: []string{tablesDir}, hasTables: true, declare: declareMethods, check: verifyTables},
 	{
@@ -227,12 +227,17 @@ func (a *tablesApp) extraStore() store { return &tablesApp{t: a.t, entries: a.ex
 
 func (w *world) tables(node int) *tablesApp { return w.cluster.App(node).(*tablesApp) }
 
-// verifyTables compares the checksums of all replicas, like "clusterkit verify", and the scans in both directions.
+// verifyTables compares the checksums of all replicas, like "clusterkit verify".
 func verifyTables(w *world) {
 	report, err := replica.Verify(w.within(operationLimit), w.cluster.Node(w.anyNode()), nil)
 	if err != nil || len(report.Findings) > 0 {
 		w.fatalf("the verification of the replicas returned %+v, %v", report.Findings, err)
 	}
+}
+
+// verifyTablesAndScans also compares the scans in both directions.
+func verifyTablesAndScans(w *world) {
+	verifyTables(w)
 	forward, reverse := w.scanEntries(), w.scanEntries(replica.Reverse())
 	slices.Reverse(reverse)
 	if !slices.Equal(forward, reverse) {

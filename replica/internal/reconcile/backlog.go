@@ -44,15 +44,20 @@ func (r *reconciler) backlog() Backlog {
 	for reason := range reasonCount {
 		queue := &r.queue.byReason[reason]
 		b.Queued += queue.queued
-		b.Running += queue.running
+		b.Running += queue.running()
 		b.OldestWait = max(b.OldestWait, now-queue.oldest(now))
+	}
+	for refill := range r.refills {
+		if refill.state == taskQueued {
+			b.Queued-- // It is no key.
+		}
 	}
 	for _, o := range r.overflows {
 		for _, keys := range []keyRange{o.current, o.next} {
 			if !keys.isEmpty() {
 				b.Keys += max(keys.count, 1) // A range that is still scanned may have more keys than its estimate.
 				b.Queued += max(keys.count, 1)
-				b.OldestWait = max(b.OldestWait, now-keys.queuedAt)
+				b.OldestWait = max(b.OldestWait, now-keys.since)
 			}
 		}
 	}

@@ -32,7 +32,7 @@ type fairQueue struct {
 
 // push queues a task that has waited since the given time.
 func (q *fairQueue) push(task *keyTask, reason callReason, since time.Duration) {
-	task.reason, task.queuedAt = reason, since
+	task.reason, task.since = reason, since
 	q.byReason[reason].push(task)
 }
 
@@ -52,10 +52,19 @@ func (q *fairQueue) choose() *keyTask {
 }
 
 func (q *fairQueue) isFurtherBelowShare(a, b callReason) bool {
-	return q.byReason[a].running*shares[b] < q.byReason[b].running*shares[a]
+	return q.byReason[a].running()*shares[b] < q.byReason[b].running()*shares[a]
 }
 
 // beginCall counts a call for the task that choose has returned, until endCall. The caller then removes the task.
-func (q *fairQueue) beginCall(task *keyTask) { q.byReason[task.reason].countCalls(task, +1) }
+func (q *fairQueue) beginCall(task *keyTask, now time.Duration) {
+	task.since = now
+	q.byReason[task.reason].countCalls(tagOf(task.key), +1)
+}
 
-func (q *fairQueue) endCall(task *keyTask) { q.byReason[task.reason].countCalls(task, -1) }
+func (q *fairQueue) endCall(task *keyTask, now time.Duration) {
+	tag := tagOf(task.key)
+	q.byReason[task.reason].countCalls(tag, -1)
+	for reason := range reasonCount {
+		q.byReason[reason].recordCallTime(tag, now-task.since)
+	}
+}

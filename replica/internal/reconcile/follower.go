@@ -30,8 +30,6 @@ type follower struct {
 	restoredAt uint64
 	// skipped has the revisions that wait for a rescan. Its capacity is 1, and only requestRescan sends to it.
 	skipped chan revisionRange
-	// scans are the listing, the rescans and the refills. They end with the term.
-	scans sync.WaitGroup
 }
 
 // revisionRange is the interval (after, through].
@@ -52,13 +50,14 @@ func (r *reconciler) follow(term *primaryTerm, table string) {
 		reconciler: r, term: term, keys: protocol.Range{Table: table, KeysOnly: true},
 		skipped: make(chan revisionRange, 1), restoredAt: r.restoredAt(),
 	}
-	defer f.scans.Wait()
 	lastOldRevision, err := f.start()
 	if err != nil {
 		return
 	}
-	f.scans.Go(func() { f.scan(reasonListed, revisionRange{through: lastOldRevision}) })
-	f.scans.Go(f.runRescans)
+	var scans sync.WaitGroup
+	defer scans.Wait()
+	scans.Go(func() { f.scan(reasonListed, revisionRange{through: lastOldRevision}) })
+	scans.Go(f.runRescans)
 
 	for r.waitForRoom(term.ctx, reasonChanged) {
 		response, err := f.read(protocol.Request{Op: protocol.OpChanges, Range: f.keys, After: f.position})

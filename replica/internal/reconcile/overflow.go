@@ -1,6 +1,7 @@
 package reconcile
 
 import (
+	"fmt"
 	"slices"
 	"time"
 
@@ -11,8 +12,8 @@ import (
 //
 // Suppose that acme has 200,000 due keys. If they filled the queue, the followers would stop reading, and would not see
 // the next key of any other tenant for hours. So once the queue is half full, they leave acme's further keys in the
-// table, and note only the range of their names and revisions: the tag's overflow. Whenever acme's lane runs low, a
-// scan refills it from that range.
+// table, and note only the range of their names and revisions: the tag's overflow. One task stands in for them in
+// acme's lane. When it gets a worker, it refills the lane by a scan of that range, and leaves a successor there.
 //
 // The other half of the queue holds the lanes of about a hundred such tags. Beyond that the followers wait, as they do
 // for keys without a tag.
@@ -20,35 +21,36 @@ import (
 const (
 	// tagQuota is the number of keys that a tag may always queue. It is enough for all workers.
 	tagQuota = MaxCalls
-	// A lane with fewer than refillBelow keys gets a page of refillKeys from its overflow. That is above tagQuota,
-	// so new keys overtake the overflow only if its scan cannot keep the workers busy.
-	refillBelow = 2 * tagQuota
-	refillKeys  = 4 * tagQuota
+	// refillKeys is the size of the pages of a refill.
+	refillKeys = 4 * tagQuota
+	// refillAhead keys follow a refill task in its lane, so that they keep the tag's workers busy during the scan.
+	refillAhead = 2 * tagQuota
 )
 
-// overflowID names the keys of one lane that one follower has left in the table.
+// overflowID names the keys of one lane that one term has left in the table.
 type overflowID struct {
-	follower *follower
-	reason   callReason
-	tag      string
+	term   *primaryTerm
+	reason callReason
+	tag    string
 }
 
 // overflow is the state of an overflowID. reconciler.mu guards it.
 type overflow struct {
-	// A refill scans current. The keys that overflow in the meantime may lie behind that scan, so they go to next.
+	overflowID
+	// The refills scan current. The keys that overflow in the meantime may lie behind that scan, so they go to next.
 	current, next keyRange
 }
 
 // keyRange covers some keys in constant memory. It may cover others too, which then get a needless call.
 // The zero value is empty.
 type keyRange struct {
-	// first and last are the least and the greatest name.
+	// The names are from first to last, both inclusive.
 	first, last string
 	revisions   revisionRange
 	// count estimates the keys that still wait, because it counts each change of a key.
 	count int
-	// queuedAt is the keyTask.queuedAt of the oldest key.
-	queuedAt time.Duration
+	// since is the keyTask.since of the oldest key.
+	since time.Duration
 }
 
 func (k *keyRange) isEmpty() bool { return *k == keyRange{} }
@@ -56,7 +58,7 @@ func (k *keyRange) isEmpty() bool { return *k == keyRange{} }
 func (k *keyRange) add(record *protocol.Record, now time.Duration) {
 	only := revisionRange{after: record.Revision - 1, through: record.Revision}
 	if k.isEmpty() {
-		*k = keyRange{first: record.Name, last: record.Name, revisions: only, queuedAt: now}
+		*k = keyRange{first: record.Name, last: record.Name, revisions: only, since: now}
 	}
 	k.first, k.last = min(k.first, record.Name), max(k.last, record.Name)
 	k.revisions = k.revisions.union(only)
@@ -80,9 +82,9 @@ func (f *follower) queue(reason callReason, records []protocol.Record) {
 	now := r.now()
 	for i := range records {
 		record := &records[i]
-		id := overflowID{follower: f, reason: reason, tag: tagOf(record.Name)}
+		id := overflowID{term: f.term, reason: reason, tag: tagOf(record.Name)}
 		switch {
-		case r.hasRoomForTag(id):
+		case r.hasRoomForTag(id) || f.keys.Table == r.suspects: // Suspects are few, and no refill would find them.
 			r.enqueue(f.term, record.Name, reason, now)
 		case r.tasks[record.Name] != nil:
 			// The key is in memory anyway. No follower waits for room among the due keys.
@@ -91,8 +93,8 @@ func (f *follower) queue(reason callReason, records []protocol.Record) {
 			}
 		case record.Exists: // A deleted key without a task needs nothing.
 			if r.overflows[id] == nil {
-				r.overflows[id] = &overflow{}
-				f.scans.Go(func() { f.runRefills(id) })
+				r.overflows[id] = &overflow{overflowID: id}
+				r.queueRefill(r.overflows[id], now)
 			}
 			r.overflows[id].next.add(record, now)
 		}
@@ -108,54 +110,70 @@ func (r *reconciler) hasRoomForTag(id overflowID) bool {
 	return queue.size() < r.queueLimit/2 && r.overflows[id] == nil
 }
 
-// runRefills queues the keys of an overflow, and forgets it when none is left or the term ends.
-func (f *follower) runRefills(id overflowID) {
-	for keys := f.nextOverflow(id); !keys.isEmpty(); keys = f.nextOverflow(id) {
-		f.refill(id, keys)
-	}
+// queueRefill adds the task of an overflow to its lane. The caller holds r.mu.
+func (r *reconciler) queueRefill(o *overflow, since time.Duration) {
+	task := &keyTask{key: "{" + o.tag + "}", term: o.term}
+	r.refills[task] = o
+	o.term.tasks[task] = struct{}{}
+	r.queueTask(task, o.reason, since)
 }
 
-// nextOverflow returns the range to scan next. If that is empty, the overflow has ended.
-func (f *follower) nextOverflow(id overflowID) keyRange {
-	r := f.reconciler
+// refill queues the next keys of an overflow, and another refill if more remain. After an error it may be repeated.
+func (r *reconciler) refill(o *overflow) error {
+	r.mu.Lock()
+	if o.current.isEmpty() {
+		o.current, o.next = o.next, keyRange{}
+	}
+	scanned := o.current
+	r.mu.Unlock()
+	keys, rest, err := r.scanOverflow(o.overflowID, scanned)
+	if err != nil {
+		return fmt.Errorf("list the further keys of this hash tag: %w", err)
+	}
+
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	o := r.overflows[id]
-	if o.next.isEmpty() || f.term.ctx.Err() != nil {
-		delete(r.overflows, id)
-		return keyRange{}
+	if o.term.ctx.Err() != nil {
+		return nil // dropTasks may have run already.
 	}
-	o.current, o.next = o.next, keyRange{}
-	return o.current
+	o.current = rest
+	ahead := max(len(keys)-refillAhead, 0)
+	for _, key := range keys[:ahead] {
+		r.enqueue(o.term, key, o.reason, scanned.since)
+	}
+	if o.current.isEmpty() && o.next.isEmpty() {
+		delete(r.overflows, o.overflowID)
+	} else {
+		r.queueRefill(o, scanned.since)
+	}
+	for _, key := range keys[ahead:] {
+		r.enqueue(o.term, key, o.reason, scanned.since)
+	}
+	return nil
 }
 
-// refill queues a range of an overflow, as fast as its lane empties. It returns early only if the term ends.
-func (f *follower) refill(id overflowID, keys keyRange) {
-	r := f.reconciler
-	request := protocol.Request{Op: protocol.OpScan, Range: f.keys}
-	request.Range.Prefix, request.Range.Start, request.Range.Limit = keys.prefix(), keys.first, refillKeys
-	runsLow := func() bool { return r.queue.byReason[id.reason].queuedOf(id.tag) < refillBelow }
+// scanOverflow returns the first keys of a range, and the rest of the range. Unless that is empty, it returns more than
+// refillAhead keys.
+func (r *reconciler) scanOverflow(id overflowID, keys keyRange) (found []string, rest keyRange, _ error) {
 	isOutside := func(record protocol.Record) bool {
 		return record.Name > keys.last || keys.revisions.excludes(record) || tagOf(record.Name) != id.tag
 	}
-	for more := true; more && r.waitUntil(f.term.ctx, runsLow); {
-		page, err := f.read(request)
+	for len(found) <= refillAhead {
+		request := protocol.Request{Op: protocol.OpScan, Range: protocol.Range{
+			Table: r.table, Prefix: keys.prefix(), Start: keys.first, Limit: refillKeys, KeysOnly: true,
+		}}
+		page, err := r.send(id.term, &request)
 		if err != nil {
-			return
+			return nil, keyRange{}, err
 		}
-		request.Range.Start = request.Range.NextStart(&page)
-		more = page.More && request.Range.Start <= keys.last
-		f.queueFromOverflow(id, slices.DeleteFunc(page.Records, isOutside))
+		keys.first = request.Range.NextStart(&page)
+		for _, record := range slices.DeleteFunc(page.Records, isOutside) {
+			found = append(found, record.Name)
+		}
+		if !page.More || keys.first > keys.last {
+			return found, keyRange{}, nil
+		}
 	}
-}
-
-func (f *follower) queueFromOverflow(id overflowID, records []protocol.Record) {
-	r := f.reconciler
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	keys := &r.overflows[id].current
-	keys.count = max(keys.count-len(records), 0)
-	for i := range records {
-		r.enqueue(f.term, records[i].Name, id.reason, keys.queuedAt)
-	}
+	keys.count = max(keys.count-len(found), 0)
+	return found, keys, nil
 }

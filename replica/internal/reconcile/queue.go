@@ -2,6 +2,7 @@ package reconcile
 
 import (
 	"context"
+	"maps"
 	"time"
 
 	"github.com/skshohagmiah/clusterkit/internal/util/wakeup"
@@ -19,7 +20,7 @@ const (
 )
 
 // keyTask is the state of one key. It outlives its term while it runs, so calls never overlap.
-// A node may have millions, so the fields fill 64 bytes.
+// A node may have millions, so the fields fill 64 bytes. A task in reconciler.refills stands for an overflow instead.
 type keyTask struct {
 	key      string
 	term     *primaryTerm
@@ -30,8 +31,8 @@ type keyTask struct {
 	// The other fields belong to the fairQueue. reason stays valid while the task runs.
 	reason   callReason
 	isInLane bool
-	// queuedAt is the reconciler.now since which a queued task needs its call.
-	queuedAt       time.Duration
+	// since is the reconciler.now since which a queued task needs its call, or a running one has it.
+	since          time.Duration
 	previous, next *keyTask
 }
 
@@ -40,7 +41,18 @@ func (r *reconciler) now() time.Duration { return time.Since(r.createdAt) }
 
 // waitForRoom blocks while the queue for a reason is full. It reports false if ctx is done.
 func (r *reconciler) waitForRoom(ctx context.Context, reason callReason) bool {
-	return r.waitUntil(ctx, func() bool { return r.hasRoom(reason) })
+	drained, unsubscribe := r.drained.Subscribe()
+	defer unsubscribe()
+	for ctx.Err() == nil {
+		r.mu.Lock()
+		hasRoom := r.hasRoom(reason)
+		r.mu.Unlock()
+		if hasRoom {
+			return true
+		}
+		wakeup.Wait(ctx, drained)
+	}
+	return false
 }
 
 // hasRoom reports whether the followers may read more keys for a reason. The caller holds r.mu.
@@ -48,21 +60,13 @@ func (r *reconciler) hasRoom(reason callReason) bool {
 	return r.queue.byReason[reason].size() < r.queueLimit
 }
 
-// waitUntil blocks until a condition holds that r.drained signals, and evaluates it with r.mu held.
-// It reports false if ctx is done.
-func (r *reconciler) waitUntil(ctx context.Context, condition func() bool) bool {
-	drained, unsubscribe := r.drained.Subscribe()
-	defer unsubscribe()
-	for ctx.Err() == nil {
-		r.mu.Lock()
-		holds := condition()
-		r.mu.Unlock()
-		if holds {
-			return true
-		}
-		wakeup.Wait(ctx, drained)
+// shrinkQueue runs a change that may make room for a reason, and wakes the followers if it has. The caller holds r.mu.
+func (r *reconciler) shrinkQueue(reason callReason, change func()) {
+	wasFull := !r.hasRoom(reason)
+	change()
+	if wasFull && r.hasRoom(reason) {
+		r.drained.Wake()
 	}
-	return false
 }
 
 // enqueue requests a call for a key, which needs it since the given time. The caller holds r.mu.
@@ -121,12 +125,7 @@ func (r *reconciler) setState(task *keyTask, state taskState) {
 	case taskParked:
 		r.parked--
 	case taskQueued:
-		wasFull := !r.hasRoom(task.reason)
-		r.queue.remove(task)
-		runsLow := r.queue.byReason[task.reason].queuedOf(tagOf(task.key)) == refillBelow-1
-		if runsLow || (wasFull && r.hasRoom(task.reason)) {
-			r.drained.Wake()
-		}
+		r.shrinkQueue(task.reason, func() { r.queue.remove(task) })
 	}
 	task.state = state
 	if state == taskParked {
@@ -137,7 +136,10 @@ func (r *reconciler) setState(task *keyTask, state taskState) {
 // remove forgets a task. The caller holds r.mu.
 func (r *reconciler) remove(task *keyTask) {
 	r.setState(task, taskWaiting)
-	delete(r.tasks, task.key)
+	if r.refills[task] == nil {
+		delete(r.tasks, task.key)
+	}
+	delete(r.refills, task)
 	delete(task.term.tasks, task)
 }
 
@@ -150,6 +152,7 @@ func (r *reconciler) dropTasks(term *primaryTerm) {
 			r.remove(task)
 		}
 	}
+	maps.DeleteFunc(r.overflows, func(id overflowID, _ *overflow) bool { return id.term == term })
 }
 
 // next waits for a queued task and marks it as running. It returns nil if ctx is done.
@@ -169,7 +172,7 @@ func (r *reconciler) dequeue() (*keyTask, *primaryTerm) {
 	defer r.mu.Unlock()
 	for task := r.queue.choose(); task != nil; task = r.queue.choose() {
 		if task.term.ctx.Err() == nil {
-			r.queue.beginCall(task)
+			r.queue.beginCall(task, r.now())
 			r.setState(task, taskRunning)
 			return task, task.term
 		}
@@ -179,7 +182,16 @@ func (r *reconciler) dequeue() (*keyTask, *primaryTerm) {
 }
 
 func (r *reconciler) runTask(task *keyTask, term *primaryTerm) {
-	again, err := r.reconcileKey(term, task.key)
+	r.mu.Lock()
+	o := r.refills[task]
+	r.mu.Unlock()
+	var again time.Duration
+	var err error
+	if o != nil {
+		err = r.refill(o)
+	} else {
+		again, err = r.reconcileKey(term, task.key)
+	}
 	failures := r.finish(task, again, err)
 	// A key that keeps failing is logged at its 1st, 2nd, 4th and 8th failure, and so on.
 	if failures > 0 && failures&(failures-1) == 0 {
@@ -191,11 +203,7 @@ func (r *reconciler) runTask(task *keyTask, term *primaryTerm) {
 func (r *reconciler) finish(task *keyTask, again time.Duration, err error) (failures int32) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	wasFull := !r.hasRoom(task.reason)
-	r.queue.endCall(task) // This may free the task's lane.
-	if wasFull && r.hasRoom(task.reason) {
-		r.drained.Wake()
-	}
+	r.shrinkQueue(task.reason, func() { r.queue.endCall(task, r.now()) }) // This may free the task's lane.
 	if task.term.ctx.Err() != nil {
 		r.remove(task)
 		return 0

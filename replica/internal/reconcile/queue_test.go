@@ -96,6 +96,30 @@ func TestQueue_FastTagKeepsItsWorkerBesideASlowOne(t *testing.T) {
 	}
 }
 
+func TestQueue_QuickAndSlowTagsShareTheWorkersEqually(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		q := newTestQueue(t)
+		for round := range 10 {
+			q.add(reasonChanged, "{slow-%d}/"+fmt.Sprint(round), MaxCalls)
+		}
+		slowCalls := q.start(MaxCalls)
+		q.add(reasonChanged, "{quick}/%d", 1000)
+		time.Sleep(10 * time.Second)
+		for _, task := range slowCalls {
+			q.finish(task, 0, nil)
+		}
+		quickCalls := 0
+		for _, task := range q.start(MaxCalls) {
+			if tagOf(task.key) == "quick" {
+				quickCalls++
+			}
+		}
+		if quickCalls != MaxCalls/2 {
+			t.Errorf("the quick tag has %d workers, want %d", quickCalls, MaxCalls/2)
+		}
+	})
+}
+
 func TestQueue_ReportsTheOldestKeyOfAnyLane(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		q := newTestQueue(t)
@@ -136,7 +160,7 @@ func TestTagQueue_ChoosesTheOldestKeyOfATagWithTheFewestCalls(t *testing.T) {
 				q.push(queued[len(queued)-1], reasonDue, 0)
 			},
 			"remove": func(t *rapid.T) { q.remove(take(t, &queued)) },
-			"finish": func(t *rapid.T) { q.endCall(take(t, &running)) },
+			"finish": func(t *rapid.T) { q.endCall(take(t, &running), 0) },
 			"start": func(t *rapid.T) {
 				if len(queued) == 0 || len(running) == MaxCalls {
 					t.Skip()
@@ -150,7 +174,7 @@ func TestTagQueue_ChoosesTheOldestKeyOfATagWithTheFewestCalls(t *testing.T) {
 						t.Fatalf("%s overtakes %s, whose tag has fewer calls", task.key, other.key)
 					}
 				}
-				q.beginCall(task)
+				q.beginCall(task, 0)
 				q.remove(task)
 				queued = slices.DeleteFunc(queued, func(other *keyTask) bool { return other == task })
 				running = append(running, task)

@@ -44,7 +44,7 @@ type reconciler struct {
 	// queueLimit is MaxQueuedKeys, except in tests.
 	queueLimit int
 	createdAt  time.Time
-	// ready signals that queue has a task, and drained that it has room or that a lane runs low.
+	// ready signals that queue has a task, and drained that it has room.
 	ready   chan struct{}
 	drained wakeup.Set
 	// suspended is set while a crash of this node would lose data.
@@ -52,10 +52,12 @@ type reconciler struct {
 
 	mu sync.Mutex
 	// tasks has the keys that are queued, running, waiting for a timer, or parked.
-	tasks     map[string]*keyTask
-	queue     fairQueue
+	tasks  map[string]*keyTask
+	queue  fairQueue
+	parked int
+	// overflows has the keys that the queue had no room for, and refills the tasks that fetch them.
 	overflows map[overflowID]*overflow
-	parked    int
+	refills   map[*keyTask]*overflow
 }
 
 // primaryTerm is an uninterrupted period in which this node is the primary of a partition and has its lease.

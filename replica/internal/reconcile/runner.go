@@ -61,7 +61,8 @@ func NewRunner(
 		runner.reconcilers = append(runner.reconcilers, &reconciler{
 			runner: runner, table: table, suspects: protocol.SuspectTable(table), call: call,
 			logger: options.Logger.With("table", table), queueLimit: queueLimit, createdAt: time.Now(),
-			tasks: make(map[string]*keyTask), overflows: make(map[overflowID]*overflow), ready: make(chan struct{}, 1),
+			tasks: make(map[string]*keyTask), ready: make(chan struct{}, 1),
+			overflows: make(map[overflowID]*overflow), refills: make(map[*keyTask]*overflow),
 		})
 	}
 	return runner

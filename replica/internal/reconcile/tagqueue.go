@@ -1,6 +1,7 @@
 package reconcile
 
 import (
+	"cmp"
 	"container/list"
 	"time"
 
@@ -19,27 +20,73 @@ func tagOf(key string) string {
 	return ""
 }
 
+// pace divides the lanes of a tagQueue by how long their calls take.
+type pace uint8
+
+const (
+	paceQuick pace = iota
+	paceSlow
+	paceCount
+)
+
+// slowCallTime is the lane.callTime from which a lane is slow. A server that responds usually takes less, and a
+// timeout more.
+const slowCallTime = time.Second
+
+func paceOf(callTime time.Duration) pace {
+	if callTime >= slowCallTime {
+		return paceSlow
+	}
+	return paceQuick
+}
+
 // tagQueue lets hash tags take turns. Each tag has a lane, in which its keys wait in the order of their arrival.
 // The next call goes to the lane with the fewest running calls, and among those to the one that has waited longest.
+//
+// That alone fails if there are more slow lanes than workers, because a quick lane would wait for all of them after
+// each of its calls. So the quick lanes together get as many workers as the slow ones. A new lane is quick.
+//
 // The zero value is empty.
 type tagQueue struct {
 	// lanes has the tags with a queued key or a running call.
-	lanes map[string]*lane
-	// byRunning lists the lanes that have queued keys, by their number of running calls.
-	byRunning [MaxCalls + 1]list.List
+	lanes  map[string]*lane
+	byPace [paceCount]laneGroup
 	// entrance has the tasks that wait for a lane, because there are maxLanes.
 	entrance taskList
 	// queued counts the tasks in the lanes and the entrance.
-	queued, running int
+	queued int
+}
+
+// laneGroup has the lanes of one pace.
+type laneGroup struct {
+	// byRunning lists the lanes that have queued keys, by their number of running calls.
+	byRunning [MaxCalls + 1]list.List
+	running   int
+}
+
+// choose returns the task whose turn it is, or nil.
+func (g *laneGroup) choose() *keyTask {
+	for running := range g.running + 1 {
+		if turn := g.byRunning[running].Front(); turn != nil {
+			return turn.Value.(*lane).tasks.first
+		}
+	}
+	return nil
 }
 
 type lane struct {
 	tag     string
 	tasks   taskList
 	running int
-	// turn is the lane's element of tagQueue.byRunning. It is nil while tasks is empty.
+	// callTime is a moving average of the duration of the tag's calls, for any reason.
+	callTime time.Duration
+	// turn is the lane's element of laneGroup.byRunning. It is nil while tasks is empty.
 	turn *list.Element
 }
+
+func (q *tagQueue) groupOf(l *lane) *laneGroup { return &q.byPace[paceOf(l.callTime)] }
+
+func (q *tagQueue) running() int { return q.byPace[paceQuick].running + q.byPace[paceSlow].running }
 
 // size returns the number of keys and lanes, which is the measure of the queue's memory.
 func (q *tagQueue) size() int { return q.queued + len(q.lanes) }
@@ -73,22 +120,40 @@ func (q *tagQueue) remove(task *keyTask) {
 
 // choose returns the task whose turn it is, or nil.
 func (q *tagQueue) choose() *keyTask {
-	for running := 0; running <= q.running && q.queued > 0; running++ {
-		if turn := q.byRunning[running].Front(); turn != nil {
-			return turn.Value.(*lane).tasks.first
-		}
+	preferred, other := &q.byPace[paceQuick], &q.byPace[paceSlow]
+	if other.running < preferred.running {
+		preferred, other = other, preferred
 	}
-	return nil
+	return cmp.Or(preferred.choose(), other.choose())
 }
 
-// countCalls changes the number of running calls of a task's lane, which then waits behind its equals.
-func (q *tagQueue) countCalls(task *keyTask, change int) {
-	l := q.lanes[tagOf(task.key)]
-	q.cancelTurn(l)
-	l.running += change
-	q.running += change
-	q.place(l)
+// countCalls changes the number of running calls of a tag, whose lane then waits behind its equals.
+func (q *tagQueue) countCalls(tag string, change int) {
+	l := q.lanes[tag]
+	q.relocate(l, l.running+change, l.callTime)
 	q.admit()
+}
+
+// recordCallTime adds the duration of a call to the average of a tag, if that has a lane.
+func (q *tagQueue) recordCallTime(tag string, took time.Duration) {
+	l := q.lanes[tag]
+	if l == nil {
+		return
+	}
+	average := l.callTime + (took-l.callTime)/4
+	if paceOf(average) != paceOf(l.callTime) {
+		q.relocate(l, l.running, average)
+	}
+	l.callTime = average
+}
+
+// relocate sets the two fields that decide where a lane waits.
+func (q *tagQueue) relocate(l *lane, running int, callTime time.Duration) {
+	q.cancelTurn(l)
+	q.groupOf(l).running -= l.running
+	l.running, l.callTime = running, callTime
+	q.groupOf(l).running += l.running
+	q.place(l)
 }
 
 // admit moves tasks from the entrance to their lanes, until one needs a lane too many.
@@ -117,7 +182,7 @@ func (q *tagQueue) admit() {
 func (q *tagQueue) place(l *lane) {
 	if l.tasks.len > 0 {
 		if l.turn == nil {
-			l.turn = q.byRunning[l.running].PushBack(l)
+			l.turn = q.groupOf(l).byRunning[l.running].PushBack(l)
 		}
 		return
 	}
@@ -129,12 +194,12 @@ func (q *tagQueue) place(l *lane) {
 
 func (q *tagQueue) cancelTurn(l *lane) {
 	if l.turn != nil {
-		q.byRunning[l.running].Remove(l.turn)
+		q.groupOf(l).byRunning[l.running].Remove(l.turn)
 		l.turn = nil
 	}
 }
 
-// oldest returns the earliest keyTask.queuedAt of the first tasks, or now if there is none. It takes O(lanes) time.
+// oldest returns the earliest keyTask.since of the first tasks, or now if there is none. It takes O(lanes) time.
 func (q *tagQueue) oldest(now time.Duration) time.Duration {
 	oldest := q.entrance.oldest(now)
 	for _, l := range q.lanes {
@@ -179,5 +244,5 @@ func (l *taskList) oldest(now time.Duration) time.Duration {
 	if l.first == nil {
 		return now
 	}
-	return l.first.queuedAt
+	return l.first.since
 }
