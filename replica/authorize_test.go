@@ -113,11 +113,7 @@ func (l *apiLab) checkTenant(ctx context.Context, a *apiTables) {
 	wantError(l.T, err, ErrDenied)
 	_, err = a.texts.Get(ctx, own)
 	wantError(l.T, err, ErrDenied)
-	for key, err := range n.Keys(ctx, "{a}/shared/", After("{a}/")) {
-		if key != shared || err != nil {
-			l.T.Errorf("a scan that starts before its prefix returned %q, %v", key, err)
-		}
-	}
+	wantError(l.T, errorOfFirst(n.Keys(ctx, "{a}/shared/", After("{a}/"))), ErrInvalid)
 
 	// The role neither finds nor suppresses the transactions of others, and its own take effect once.
 	increment := func(t TxnTable[int]) error {

@@ -180,6 +180,7 @@ func TestMethod_DecodesOnceForEachCall(t *testing.T) {
 	for _, other := range []string{"append", "fail"} {
 		counter := &countingJSON{}
 		game := newBoardGame[int](t, counter, nil)
+		counter.decodes = 0 // The declaration has probed the codec.
 		for range calls / 2 {
 			game.call(t, "append")
 			game.call(t, other)

@@ -132,25 +132,25 @@ func namingOf(c Codec) *format {
 	type written struct {
 		// A codec that goes by the order of the fields reads these two, which are false.
 		First, Second bool
-		ByCBOR        bool `cbor:"a"`
-		ByJSON        bool `json:"b"`
+		SentByCBOR    bool `cbor:"cbor"`
+		Sent          bool `json:"sent_and_received"`
 	}
 	var read struct {
-		HasCBORTags   bool `cbor:"a"`
-		HasJSONTags   bool `json:"b"`
-		Third, Fourth bool
+		ReceivedByCBOR bool `cbor:"cbor"`
+		Received       bool `json:"sent_and_received"`
+		Third, Fourth  bool
 	}
 	_ = guard.Call(func() error { // A codec for only one type fails, which leaves read empty.
-		data, err := c.Marshal(&written{ByCBOR: true, ByJSON: true})
+		data, err := c.Marshal(&written{SentByCBOR: true, Sent: true})
 		if err != nil {
 			return err
 		}
 		return c.Unmarshal(data, &read)
 	})
 	switch {
-	case read.HasCBORTags && read.HasJSONTags:
+	case read.Received && read.ReceivedByCBOR:
 		return cborFormat
-	case read.HasJSONTags:
+	case read.Received:
 		return jsonFormat
 	}
 	return nil

@@ -17,7 +17,7 @@ const coreProgramPath = "bench/footprint/owners/main.go"
 // A commit that changes either must say why the code cannot live in an optional package, such as replica.
 const (
 	// coreLineBudget limits the lines of our source files in the core, with comments and blank lines.
-	coreLineBudget = 67_921
+	coreLineBudget = 67_922
 	// coreListPath names the file that lists the other modules and our packages in the core, one on each line.
 	coreListPath = "internal/repotest/testdata/core.txt"
 )

@@ -56,7 +56,7 @@ var layers = []layer{
 		"service",
 	}},
 	{name: "tables: endpoints", dir: "replica/internal", rows: []string{"endpoints"}, only: "http  raftstore/fsm  " +
-		"topology  internal/topology  internal/auth/access  http/httpjson  replica/tableapi"},
+		"topology  internal/topology  internal/auth/access  http/httpjson  replica/tableapi  replica/internal/policy"},
 	{name: "tables: parts of the service", dir: "replica/internal", avoids: components, rows: []string{
 		"stats",
 		"scrub  machine",

@@ -108,7 +108,8 @@ func (c TableDeclaration) check(t *topology.Topology) error {
 	if err := recorded.Format.CheckReader(c.Format); err != nil && c.Options.StateMachine {
 		return fmt.Errorf("the commands of state machine %q: %w; %s", c.Name, err, alternative)
 	} else if err != nil {
-		return fmt.Errorf("table %q: %w; %s; docs/tables.md shows how to move to a new table", c.Name, err, alternative)
+		return fmt.Errorf("table %q: %w; %s; docs/tables.md shows how to move to a table with a new name",
+			c.Name, err, alternative)
 	}
 	return nil
 }
