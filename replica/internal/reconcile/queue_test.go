@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"runtime"
 	"slices"
+	"strings"
 	"testing"
 	"time"
 
@@ -96,28 +97,32 @@ func TestQueue_FastTagKeepsItsWorkerBesideASlowOne(t *testing.T) {
 	}
 }
 
-func TestQueue_QuickAndSlowTagsShareTheWorkersEqually(t *testing.T) {
-	bubble.Test(t, func(t *testing.T) {
-		q := newTestQueue(t)
-		for round := range 10 {
-			q.add(reasonChanged, "{slow-%d}/"+fmt.Sprint(round), MaxCalls)
-		}
-		slowCalls := q.start(MaxCalls)
-		q.add(reasonChanged, "{quick}/%d", 1000)
-		time.Sleep(10 * time.Second)
-		for _, task := range slowCalls {
-			q.finish(task, 0, nil)
-		}
-		quickCalls := 0
-		for _, task := range q.start(MaxCalls) {
-			if tagOf(task.key) == "quick" {
-				quickCalls++
+func TestQueue_SharesTheWorkersBetweenQuickAndSlowTags(t *testing.T) {
+	for _, test := range []struct{ slowTags, quickTags, wantQuickCalls int }{
+		{slowTags: 1, quickTags: 31, wantQuickCalls: 62},
+		{slowTags: 31, quickTags: 1, wantQuickCalls: 2},
+		{slowTags: MaxCalls, quickTags: 1, wantQuickCalls: 1},
+		{slowTags: MaxCalls, quickTags: MaxCalls, wantQuickCalls: MaxCalls / 2},
+	} {
+		bubble.Test(t, func(t *testing.T) {
+			q := newTestQueue(t)
+			for key := range 2 * MaxCalls {
+				q.add(reasonChanged, "{slow-%d}/"+fmt.Sprint(key), test.slowTags)
 			}
-		}
-		if quickCalls != MaxCalls/2 {
-			t.Errorf("the quick tag has %d workers, want %d", quickCalls, MaxCalls/2)
-		}
-	})
+			slowCalls := q.start(MaxCalls)
+			time.Sleep(10 * time.Second)
+			for _, task := range slowCalls {
+				q.finish(task, 0, nil)
+			}
+			for key := range MaxCalls {
+				q.add(reasonChanged, "{quick-%d}/"+fmt.Sprint(key), test.quickTags)
+			}
+			isSlow := func(task *keyTask) bool { return strings.HasPrefix(task.key, "{slow") }
+			if got := len(slices.DeleteFunc(q.start(MaxCalls), isSlow)); got != test.wantQuickCalls {
+				t.Errorf("%+v: the quick tags have %d workers", test, got)
+			}
+		})
+	}
 }
 
 func TestQueue_ReportsTheOldestKeyOfAnyLane(t *testing.T) {

@@ -44,7 +44,8 @@ func paceOf(callTime time.Duration) pace {
 // The next call goes to the lane with the fewest running calls, and among those to the one that has waited longest.
 //
 // That alone fails if there are more slow lanes than workers, because a quick lane would wait for all of them after
-// each of its calls. So the quick lanes together get as many workers as the slow ones. A new lane is quick.
+// each of its calls. So between a quick and a slow lane with equally many calls, the pace with fewer calls wins.
+// A new lane is quick.
 //
 // The zero value is empty.
 type tagQueue struct {
@@ -62,16 +63,6 @@ type laneGroup struct {
 	// byRunning lists the lanes that have queued keys, by their number of running calls.
 	byRunning [MaxCalls + 1]list.List
 	running   int
-}
-
-// choose returns the task whose turn it is, or nil.
-func (g *laneGroup) choose() *keyTask {
-	for running := range g.running + 1 {
-		if turn := g.byRunning[running].Front(); turn != nil {
-			return turn.Value.(*lane).tasks.first
-		}
-	}
-	return nil
 }
 
 type lane struct {
@@ -124,7 +115,12 @@ func (q *tagQueue) choose() *keyTask {
 	if other.running < preferred.running {
 		preferred, other = other, preferred
 	}
-	return cmp.Or(preferred.choose(), other.choose())
+	for running := range q.running() + 1 {
+		if turn := cmp.Or(preferred.byRunning[running].Front(), other.byRunning[running].Front()); turn != nil {
+			return turn.Value.(*lane).tasks.first
+		}
+	}
+	return nil
 }
 
 // countCalls changes the number of running calls of a tag, whose lane then waits behind its equals.
