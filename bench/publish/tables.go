@@ -111,6 +111,19 @@ var tables = map[string]table{
 		},
 		columns: []line{{title: "measured"}},
 	},
+	"scan": {
+		all: line{title: "50,000 rows of one hash tag", step: "scan", system: "table"},
+		rows: []line{
+			{title: "on the primary", metric: "scan on the primary"},
+			{title: "from a client", metric: "scan by a client"},
+		},
+		columns: []line{
+			{title: "all, ms", metric: ": all 50,000"},
+			{title: "first 50, µs", metric: ": first 50"},
+			{title: "latest 50, µs", metric: ": latest 50"},
+			{title: "latest / first, during writes", metric: ": latest 50 / first 50, during writes"},
+		},
+	},
 	"archive": {
 		all: line{title: "`backup --follow` on three nodes", step: "archive", system: "table"},
 		rows: []line{
