@@ -247,7 +247,7 @@ func TestReconcile_QuickTenantWaitsOneCallBesideManyDeadOnes(t *testing.T) {
 }
 
 func TestReconcile_KeysThatAlwaysChangeDoNotHideTheOthersOfTheirTag(t *testing.T) {
-	const hotKeys, coldKeys = 300, 2 * tenantQueueLimit
+	const hotKeys, coldKeys = tenantQueueLimit / 2, 2 * tenantQueueLimit
 	var jobs atomic.Pointer[Table[int]]
 	var coldCalls atomic.Int64
 	send := func(ctx context.Context, key string, attempts int) (time.Duration, error) {

@@ -245,7 +245,7 @@ func (f TableFormat) howToStoreAt(path string) string {
 	case f.Codec == "protobuf":
 		return "give it the number " + name
 	}
-	return fmt.Sprintf("name it %s, or if the codec reads such tags, tag it json:%q", name, name)
+	return fmt.Sprintf("name it %s, or if the codec reads tags, use cbor:%[1]q or json:%[1]q", name)
 }
 
 // without returns the elements of all that others lacks.

@@ -214,6 +214,8 @@ func (r *reconciler) finish(task *keyTask, again time.Duration, err error) (fail
 	}
 	task.failures = failures
 	switch {
+	case task.state == taskOutdated && r.overflows[overflowID{task.term, reasonChanged, tagOf(task.key)}] != nil:
+		r.queueTask(task, reasonDue, r.now()) // The lane of changes must shrink, so that its refills get their turns.
 	case task.state == taskOutdated:
 		r.queueTask(task, reasonChanged, r.now())
 	case err == errParked:
