@@ -26,7 +26,7 @@ func TestPage_ShowsDamageAndCopies(t *testing.T) {
 	page := browser.open(pageURL)
 	page.await(shows("#problems", "node-2 has damaged data in partition-0"))
 	page.await(`document.querySelector("#grid .p").title.includes("damaged")`)
-	page.await(shows("#copies", "partition-1 node-3 300 MiB"))
+	page.await(shows("#copies", "partition-1 node-3 about 300 MiB"))
 	page.await(shows("#copies", "about 3 min"))
 	page.await(shows("#copies", "falling behind"))
 	f.commit(reportDamage("node-2", false))
