@@ -173,7 +173,7 @@ func IfAbsent() WriteOption {
 }
 
 // IfExists makes the write fail with ErrConditionFailed if the key does not exist or has expired. Pass it to a write
-// that follows a read or runs in a Reconcile function, so that it cannot bring back a key that was deleted meanwhile.
+// that follows a read or runs in a Reconcile function, so that it cannot bring back a key that was just deleted.
 // It does not notice that a key was deleted and created again; IfRevision does.
 func IfExists() WriteOption {
 	return WriteOption{func(o *rawtable.WriteOptions) { o.SetCondition(protocol.IfExists, 0) }}

@@ -35,7 +35,7 @@ import (
 // At the limit, hash tags take turns: the next call goes to the tag with the fewest running calls. Suppose that
 // "{acme}" has 100,000 due keys, whose calls wait 10 s for a dead server. A new key of "{globex}" then gets the
 // next free worker, within 10 s. A tag that is alone gets all 64, and the keys without a tag count as one tag.
-// Beside hundreds of slow tags, a key can wait for one call of each.
+// If hundreds of slow tags have due keys, a key can wait for one call of each.
 //
 // Changed keys get three quarters of the workers, so they do not wait for the old keys after a failover. The old keys,
 // and the retries and repetitions, each get an eighth. The gauge clusterkit_replica_reconcile_pool_full shows that keys

@@ -201,14 +201,14 @@ func TestReconcile_SeesTheLatestValueOfKeysThatTheQueueHadNoRoomFor(t *testing.T
 	}
 }
 
-func TestReconcile_QuickTenantWaitsOneCallBesideManyDeadOnes(t *testing.T) {
+func TestReconcile_QuickTenantWaitsOneCallDespiteManyDeadOnes(t *testing.T) {
 	const dueAfter = 45 * time.Second
 	for name, test := range map[string]struct {
 		deadTenants, deadKeys, quickKeys int
 		isTimer                          bool
 	}{
-		"timers beside more tenants than their share": {20, 100, 100, true},
-		"changes beside more tenants than workers":    {70, 20, 100, false},
+		"timers, with more tenants than their share": {20, 100, 100, true},
+		"changes, with more tenants than workers":    {70, 20, 100, false},
 		"both overflow": {1, 2 * tenantQueueLimit, 2 * tenantQueueLimit, false},
 	} {
 		t.Run(name, func(t *testing.T) {

@@ -115,7 +115,7 @@ func (c *tablePutCmd) put(ctx context.Context, input []byte) error {
 		}
 	}
 	if checksFields && stored == nil && c.IfExists {
-		// A write could find a key that was created since the read, and erase fields that nobody has checked.
+		// A write could find a key that was created since the read, and erase fields that this command has not checked.
 		return missingKeyError(c.Name)
 	}
 

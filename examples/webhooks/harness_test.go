@@ -26,7 +26,7 @@ const (
 	latency = time.Millisecond
 	// stagger separates the requests of a sweep. It is short enough that several are at each step.
 	stagger = latency / 4
-	// sweepSize makes a sweep longer than any request, including the background work that follows it at once.
+	// sweepSize makes a sweep longer than any request, including the background work that follows it immediately.
 	sweepSize = 120
 	// slowResponse is how long the host "slow" takes.
 	slowResponse = time.Second

@@ -1,7 +1,7 @@
 // Command webhooks delivers the events of many accounts to their servers, and retries those that fail. Each event
 // arrives at least once, in any order, so a receiver should ignore a Webhook-Id that it has seen.
 //
-// It shows a unique field, an index, a queue beside its history, and how to delete a tenant. To run it:
+// It shows a unique field, an index, a queue apart from its history, and how to delete a tenant. To run it:
 //
 //	go build
 //	export ALLOW_PRIVATE_URLS=true # only to try it on one machine
@@ -335,7 +335,7 @@ func (s *service) send(ctx context.Context, target, event string, body []byte) e
 	return nil
 }
 
-// newClient returns a client for URLs that strangers have chosen. It follows no redirects.
+// newClient returns a client for URLs that tenants have chosen. It follows no redirects.
 func newClient(allowPrivate bool) *http.Client {
 	dialer := &net.Dialer{Timeout: 5 * time.Second}
 	if !allowPrivate {

@@ -79,7 +79,7 @@ func TestQueue_DropsTheKeysOfAnEndedTerm(t *testing.T) {
 	}
 }
 
-func TestQueue_FastTagKeepsItsWorkerBesideASlowOne(t *testing.T) {
+func TestQueue_FastTagKeepsItsWorkerDespiteASlowOne(t *testing.T) {
 	for slowReason := range reasonCount {
 		for fastReason := range reasonCount {
 			q := newTestQueue(t)
@@ -152,7 +152,7 @@ func TestTagQueue_ChoosesTheOldestKeyOfATagWithTheFewestCalls(t *testing.T) {
 		}
 		take := func(t *rapid.T, tasks *[]*keyTask) *keyTask {
 			if len(*tasks) == 0 {
-				t.Skip()
+				t.Skip("this action needs a task, so rapid draws another action")
 			}
 			task := rapid.SampledFrom(*tasks).Draw(t, "task")
 			*tasks = slices.DeleteFunc(*tasks, func(other *keyTask) bool { return other == task })
@@ -168,7 +168,7 @@ func TestTagQueue_ChoosesTheOldestKeyOfATagWithTheFewestCalls(t *testing.T) {
 			"finish": func(t *rapid.T) { q.endCall(take(t, &running), 0) },
 			"start": func(t *rapid.T) {
 				if len(queued) == 0 || len(running) == MaxCalls {
-					t.Skip()
+					t.Skip("this action needs a task and a free worker, so rapid draws another action")
 				}
 				task := q.choose()
 				if ofTag(queued, task)[0] != task {

@@ -9,7 +9,7 @@ import (
 )
 
 // maxLanes bounds the memory that tags add to that of their keys. A queue reaches it only when that many tags are due
-// at once, because a follower stops reading at MaxQueuedKeys keys and lanes.
+// concurrently, because a follower stops reading at MaxQueuedKeys keys and lanes.
 const maxLanes = MaxQueuedKeys / 2
 
 // tagOf returns the hash tag of a key. The keys without one share the tag "".
