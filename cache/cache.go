@@ -9,8 +9,8 @@ import (
 	"time"
 
 	"github.com/skshohagmiah/clusterkit"
+	"github.com/skshohagmiah/clusterkit/internal/attach"
 	"github.com/skshohagmiah/clusterkit/internal/codec"
-	"github.com/skshohagmiah/clusterkit/internal/tablehost"
 	"github.com/skshohagmiah/clusterkit/internal/util/textcheck"
 )
 
@@ -101,7 +101,7 @@ func New[V any](
 	}
 	err = fmt.Errorf("cache %q: %w", name, err)
 	// Make Start return err. This fails only if the node has started, or if another invalid cache came first.
-	_ = tablehost.Of(node).AttachCache("(invalid)", func() error { return err }, nil, nil)
+	_ = attach.Of(node).AttachCache("(invalid)", func() error { return err }, nil, nil)
 	return &Cache[V]{name: name, err: err}
 }
 

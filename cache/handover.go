@@ -7,7 +7,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/skshohagmiah/clusterkit/internal/tablehost"
+	"github.com/skshohagmiah/clusterkit/internal/attach"
 	"github.com/skshohagmiah/clusterkit/internal/topology"
 	"github.com/skshohagmiah/clusterkit/internal/util/tasks"
 	"github.com/skshohagmiah/clusterkit/internal/util/wakeup"
@@ -41,7 +41,7 @@ const (
 
 // inbox copies the entries of the terms that begin on this node. It is safe for concurrent use.
 type inbox struct {
-	host  tablehost.View
+	host  attach.View
 	shard *shard
 	tasks *tasks.Group
 	// maxBytes limits the entries of one copy.
@@ -144,7 +144,7 @@ func (in *inbox) copyEntries(c *incomingCopy, from route, into term) {
 
 // outbox holds the entries of the terms that have ended on this node. It is safe for concurrent use.
 type outbox struct {
-	host  tablehost.View
+	host  attach.View
 	shard *shard
 	// maxBytes limits the entries of all offers together.
 	maxBytes int64

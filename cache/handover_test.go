@@ -9,7 +9,7 @@ import (
 	"time"
 
 	"github.com/skshohagmiah/clusterkit"
-	"github.com/skshohagmiah/clusterkit/internal/tablehost"
+	"github.com/skshohagmiah/clusterkit/internal/attach"
 	"github.com/skshohagmiah/clusterkit/internal/testutil/simnet"
 	"github.com/skshohagmiah/clusterkit/internal/topology"
 	"github.com/skshohagmiah/clusterkit/internal/util/tasks"
@@ -116,7 +116,7 @@ func TestHandover_FollowsMovesInQuickSuccession(t *testing.T) {
 
 // fixedView is the view of node "a", whose topology the test sets.
 type fixedView struct {
-	tablehost.View
+	attach.View
 	topology *topology.Topology
 }
 

@@ -3,7 +3,7 @@ package cache
 import (
 	"context"
 
-	"github.com/skshohagmiah/clusterkit/internal/tablehost"
+	"github.com/skshohagmiah/clusterkit/internal/attach"
 	"github.com/skshohagmiah/clusterkit/internal/transport/rpc"
 )
 
@@ -15,7 +15,7 @@ func (s *service) accept() {
 		if err != nil {
 			return // The listener fails only when it is closed.
 		}
-		caller := conn.(tablehost.Stream).NodeID()
+		caller := conn.(attach.Stream).NodeID()
 		handler := rpc.Handler{Handle: func(call *rpc.Request) { s.handle(call, caller) }}
 		started := s.tasks.Go(func() {
 			_ = rpc.Serve(s.tasks.Context(), conn, handler) // The other node dials again.

@@ -10,8 +10,8 @@ import (
 
 	"github.com/skshohagmiah/clusterkit"
 	"github.com/skshohagmiah/clusterkit/hooks/revocation"
+	"github.com/skshohagmiah/clusterkit/internal/attach"
 	"github.com/skshohagmiah/clusterkit/internal/outcome"
-	"github.com/skshohagmiah/clusterkit/internal/tablehost"
 	"github.com/skshohagmiah/clusterkit/internal/transport/rpcpool"
 	"github.com/skshohagmiah/clusterkit/internal/transport/streams"
 	"github.com/skshohagmiah/clusterkit/internal/util/tasks"
@@ -43,7 +43,7 @@ var (
 // nodes. It starts and stops with the node.
 type service struct {
 	node     *clusterkit.ClusterKit
-	host     tablehost.Node
+	host     attach.Node
 	name     string
 	protocol string
 	options  Options
@@ -62,7 +62,7 @@ type service struct {
 
 func newService(node *clusterkit.ClusterKit, name string, options Options, typeHash uint64, load loadFunc) *service {
 	s := &service{
-		node: node, host: tablehost.Of(node), name: name, options: options, typeHash: typeHash,
+		node: node, host: attach.Of(node), name: name, options: options, typeHash: typeHash,
 		protocol: protocolPrefix + name, tasks: tasks.NewGroup(clusterkit.ErrStopped),
 	}
 	s.conns = rpcpool.New(s.host.Peers(), s.protocol)

@@ -18,8 +18,8 @@ import (
 
 	"github.com/skshohagmiah/clusterkit"
 	"github.com/skshohagmiah/clusterkit/client"
+	"github.com/skshohagmiah/clusterkit/internal/attach"
 	"github.com/skshohagmiah/clusterkit/internal/auth/secret"
-	"github.com/skshohagmiah/clusterkit/internal/tablehost"
 	"github.com/skshohagmiah/clusterkit/internal/testutil/simnet"
 )
 
@@ -141,7 +141,7 @@ func (c *Cluster[A]) DataDir(i int) string { return filepath.Join(c.dir, nodeIP(
 // The directory exists when the setup function runs. A restarted node gets the same one, with the files of its
 // previous run, unless the test has deleted it; see [Cluster.DataDir]. Use a name of your own below it, because the
 // node keeps its files there too.
-func DataDir(node *clusterkit.ClusterKit) string { return tablehost.Of(node).DataDir() }
+func DataDir(node *clusterkit.ClusterKit) string { return attach.Of(node).DataDir() }
 
 // Node returns node i. After Kill it returns the stopped node, and after Restart the new one.
 func (c *Cluster[A]) Node(i int) *clusterkit.ClusterKit { return c.process(i).node }
@@ -315,7 +315,7 @@ func (c *Cluster[A]) newProcess(i int, seeds []int) (*process[A], error) {
 	}
 	c.register(node, nodeIP(i), network)
 	app := c.setup(node)
-	if tables := tablehost.Of(node).Service(); tables != nil {
+	if tables := attach.Of(node).Tables(); tables != nil {
 		tables.(tableControls).AdjustForTests(c.advancedTime, c.nextBuild())
 	}
 	return &process[A]{node: node, app: app, network: network, authToken: operatorToken(options.Security)}, nil

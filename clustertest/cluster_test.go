@@ -15,7 +15,7 @@ import (
 
 	"github.com/skshohagmiah/clusterkit"
 	"github.com/skshohagmiah/clusterkit/clustertest"
-	"github.com/skshohagmiah/clusterkit/internal/tablehost"
+	"github.com/skshohagmiah/clusterkit/internal/attach"
 	"github.com/skshohagmiah/clusterkit/internal/testutil/bubble"
 	"github.com/skshohagmiah/clusterkit/replica"
 	"github.com/skshohagmiah/clusterkit/topology"
@@ -214,7 +214,7 @@ func TestNewCluster_ServesHooksWithoutTables(t *testing.T) {
 			return &roles
 		})
 		for i := range cluster.Len() {
-			if tablehost.Of(cluster.Node(i)).Service() != nil {
+			if attach.Of(cluster.Node(i)).Tables() != nil {
 				t.Errorf("node %d declares tables", i)
 			}
 			for partition := range 6 {

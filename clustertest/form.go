@@ -3,7 +3,7 @@ package clustertest
 import (
 	"slices"
 
-	"github.com/skshohagmiah/clusterkit/internal/tablehost"
+	"github.com/skshohagmiah/clusterkit/internal/attach"
 	"github.com/skshohagmiah/clusterkit/internal/topology"
 )
 
@@ -15,7 +15,7 @@ import (
 func (c *Cluster[A]) form(nodes int) {
 	c.t.Helper()
 	c.Restart(0) // It starts alone, because a node that finds no cluster to join backs off.
-	leader := tablehost.Of(c.Node(0))
+	leader := attach.Of(c.Node(0))
 	leader.GateMoves(func(t *topology.Topology) bool { return len(t.Nodes) >= nodes && isAtRest(t) })
 	defer leader.GateMoves(nil)
 

@@ -12,7 +12,7 @@ import (
 	"sync"
 
 	"github.com/skshohagmiah/clusterkit"
-	"github.com/skshohagmiah/clusterkit/internal/tablehost"
+	"github.com/skshohagmiah/clusterkit/internal/attach"
 	"github.com/skshohagmiah/clusterkit/internal/testutil/simnet"
 	"github.com/skshohagmiah/clusterkit/raftstore/fsm"
 )
@@ -83,7 +83,7 @@ func (p *process[A]) get(ctx context.Context, path string, result any) {
 func (p *process[A]) crash() {
 	p.network.crash()
 	if p.isRunning() {
-		tablehost.Of(p.node).Abort(errKilled)
+		attach.Of(p.node).Abort(errKilled)
 	}
 }
 

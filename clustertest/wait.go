@@ -9,9 +9,9 @@ import (
 	"time"
 
 	"github.com/skshohagmiah/clusterkit"
+	"github.com/skshohagmiah/clusterkit/internal/attach"
 	internalnode "github.com/skshohagmiah/clusterkit/internal/node"
 	"github.com/skshohagmiah/clusterkit/internal/status/health"
-	"github.com/skshohagmiah/clusterkit/internal/tablehost"
 	"github.com/skshohagmiah/clusterkit/internal/util/wakeup"
 	"github.com/skshohagmiah/clusterkit/topology"
 )
@@ -92,7 +92,7 @@ func (c *Cluster[A]) checkHealth(ctx context.Context) error {
 		t = own
 		admin = node.Admin()
 		record := t.Node(id)
-		incarnation := tablehost.Of(node).Incarnation()
+		incarnation := attach.Of(node).Incarnation()
 		if record == nil || record.State != topology.NodeActive || record.Incarnation != incarnation {
 			return fmt.Errorf("%s is not active", id)
 		}
@@ -134,7 +134,7 @@ func checkVoters(nodes map[string]*clusterkit.ClusterKit) error {
 	var agreed []string
 	for id, kit := range nodes {
 		voters := slices.Sorted(slices.Values(internalnode.Of(kit).Consensus().Voters))
-		if self := tablehost.Of(kit).Topology().Node(id); self == nil || !slices.Contains(voters, self.UUID) {
+		if self := attach.Of(kit).Topology().Node(id); self == nil || !slices.Contains(voters, self.UUID) {
 			continue
 		}
 		if agreed != nil && !slices.Equal(voters, agreed) {
@@ -185,7 +185,7 @@ func (c *Cluster[A]) AdvanceTime(d time.Duration) {
 	}
 	c.advanced.Add(int64(d))
 	nodes := c.nodes()
-	if !slices.ContainsFunc(nodes, func(i int) bool { return tablehost.Of(c.Node(i)).Service() != nil }) {
+	if !slices.ContainsFunc(nodes, func(i int) bool { return attach.Of(c.Node(i)).Tables() != nil }) {
 		c.t.Fatal("clustertest: AdvanceTime affects only tables, and the nodes declare none: use testing/synctest")
 	}
 	partitions := 0
@@ -205,7 +205,7 @@ func (c *Cluster[A]) advanceClock(partition int, d time.Duration) {
 	var committed func() bool
 	c.await(fmt.Sprintf("partition %d to accept writes", partition), func(context.Context) error {
 		for _, node := range c.reachable() {
-			tables := tablehost.Of(node).Service()
+			tables := attach.Of(node).Tables()
 			if tables == nil {
 				continue
 			}

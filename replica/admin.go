@@ -5,7 +5,7 @@ import (
 	"time"
 
 	"github.com/skshohagmiah/clusterkit"
-	"github.com/skshohagmiah/clusterkit/internal/tablehost"
+	"github.com/skshohagmiah/clusterkit/internal/attach"
 	"github.com/skshohagmiah/clusterkit/raftstore/fsm"
 	"github.com/skshohagmiah/clusterkit/replica/internal/service"
 	"github.com/skshohagmiah/clusterkit/replica/tableapi"
@@ -16,10 +16,10 @@ import (
 //
 // The errors are those of [clusterkit.Admin]. The error is also ErrInvalid if the node declares none of those, and
 // clusterkit.ErrNotReady until it has a topology.
-type Admin struct{ node tablehost.Node }
+type Admin struct{ node attach.Node }
 
 // AdminOf returns the Admin that works through a node.
-func AdminOf(node *clusterkit.ClusterKit) Admin { return Admin{tablehost.Of(node)} }
+func AdminOf(node *clusterkit.ClusterKit) Admin { return Admin{attach.Of(node)} }
 
 func (a Admin) service() (*service.Service, error) {
 	s := service.Of(a.node)

@@ -9,7 +9,7 @@ import (
 	"time"
 
 	"github.com/skshohagmiah/clusterkit"
-	"github.com/skshohagmiah/clusterkit/internal/tablehost"
+	"github.com/skshohagmiah/clusterkit/internal/attach"
 	"github.com/skshohagmiah/clusterkit/internal/topology"
 	"github.com/skshohagmiah/clusterkit/raftstore/fsm"
 	"github.com/skshohagmiah/clusterkit/replica/internal/protocol"
@@ -57,7 +57,7 @@ func (l *deployLab) dialStock() *Table[int] {
 
 func (l *apiLab) operate(command fsm.Command) {
 	l.T.Helper()
-	must(l.T, tablehost.Of(l.kit(1)).Operate(l.ctx, command))
+	must(l.T, attach.Of(l.kit(1)).Operate(l.ctx, command))
 }
 
 // prepareStock returns a command that creates the table "stock" without a declaration.

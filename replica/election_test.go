@@ -12,7 +12,7 @@ import (
 
 	"github.com/skshohagmiah/clusterkit"
 	"github.com/skshohagmiah/clusterkit/clustertest"
-	"github.com/skshohagmiah/clusterkit/internal/tablehost"
+	"github.com/skshohagmiah/clusterkit/internal/attach"
 	"github.com/skshohagmiah/clusterkit/internal/testutil/bubble"
 	"github.com/skshohagmiah/clusterkit/replica"
 	"github.com/skshohagmiah/clusterkit/topology"
@@ -84,7 +84,7 @@ func (c *electionCluster) backUp(nodes ...int) (restore func()) {
 
 // rollbacks returns the nodes whose disks the cluster has named.
 func (c *electionCluster) rollbacks(observer int) (nodes []string) {
-	for _, n := range tablehost.Of(c.Node(observer)).Topology().Nodes {
+	for _, n := range attach.Of(c.Node(observer)).Topology().Nodes {
 		if n.Rollbacks > 0 {
 			nodes = append(nodes, n.ID)
 		}

@@ -12,7 +12,7 @@ import (
 
 	"github.com/skshohagmiah/clusterkit"
 	"github.com/skshohagmiah/clusterkit/clustertest"
-	"github.com/skshohagmiah/clusterkit/internal/tablehost"
+	"github.com/skshohagmiah/clusterkit/internal/attach"
 	"github.com/skshohagmiah/clusterkit/internal/testutil/bubble"
 	"github.com/skshohagmiah/clusterkit/replica"
 )
@@ -53,7 +53,7 @@ func runWithFarNode(t *testing.T, test func(c *farCluster)) {
 			}
 		})
 		time.Sleep(5 * time.Second)
-		if !tablehost.Of(c.Node(0)).Topology().HasLaggingReplica() {
+		if !attach.Of(c.Node(0)).Topology().HasLaggingReplica() {
 			t.Fatal("no replica is lagging")
 		}
 		test(c)
@@ -130,7 +130,7 @@ func TestFarNode_AllowsARollingRestart(t *testing.T) {
 	runWithFarNode(t, func(c *farCluster) {
 		for _, node := range []int{1, farNode, 3} {
 			c.must(c.Node(node).PrepareRestart(c.t.Context(), time.Minute))
-			if check := tablehost.Of(c.Node(node)).Topology().SafeToStop(c.Node(node).GetMyNodeID()); !check.Safe {
+			if check := attach.Of(c.Node(node)).Topology().SafeToStop(c.Node(node).GetMyNodeID()); !check.Safe {
 				c.t.Fatalf("PrepareRestart has returned too early: %v", check.Reasons)
 			}
 			c.must(c.Stop(node))
@@ -160,7 +160,7 @@ func TestLaggingReplica_ThatCannotReturnRefusesARestart(t *testing.T) {
 		if err := c.Node(1).PrepareRestart(t.Context(), time.Minute); !errors.Is(err, clusterkit.ErrConflict) {
 			t.Errorf("got %v, want ErrConflict", err)
 		}
-		if tablehost.Of(c.Node(1)).Topology().Node("node-1").RestartTTL != 0 {
+		if attach.Of(c.Node(1)).Topology().Node("node-1").RestartTTL != 0 {
 			t.Error("the refused restart is still announced")
 		}
 	})

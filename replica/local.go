@@ -6,7 +6,7 @@ import (
 	"time"
 
 	"github.com/skshohagmiah/clusterkit"
-	"github.com/skshohagmiah/clusterkit/internal/tablehost"
+	"github.com/skshohagmiah/clusterkit/internal/attach"
 	"github.com/skshohagmiah/clusterkit/replica/internal/engine"
 	"github.com/skshohagmiah/clusterkit/replica/internal/service"
 )
@@ -37,7 +37,7 @@ type FollowerStats struct {
 // Stats returns the current statistics of a node. It reads no keys, and the caller owns the result.
 // The error is clusterkit.ErrNotReady before Start, and ErrInvalid if the node declares no table.
 func Stats(node *clusterkit.ClusterKit) (LocalStats, error) {
-	s := service.Of(tablehost.Of(node))
+	s := service.Of(attach.Of(node))
 	if s == nil {
 		return LocalStats{}, errNoLocalTables
 	}

@@ -5,8 +5,8 @@ import (
 	"time"
 
 	"github.com/skshohagmiah/clusterkit"
+	"github.com/skshohagmiah/clusterkit/internal/attach"
 	"github.com/skshohagmiah/clusterkit/internal/codec"
-	"github.com/skshohagmiah/clusterkit/internal/tablehost"
 	"github.com/skshohagmiah/clusterkit/replica/internal/protocol"
 	"github.com/skshohagmiah/clusterkit/replica/internal/rawtable"
 	"github.com/skshohagmiah/clusterkit/replica/internal/service"
@@ -139,7 +139,7 @@ type NodeOptions struct {
 // stores/replica in each DataDir. The cluster still remembers their types until you drop them through a node that calls
 // Configure.
 func Configure(node *clusterkit.ClusterKit, options NodeOptions) error {
-	s, err := service.Attach(tablehost.Of(node))
+	s, err := service.Attach(attach.Of(node))
 	if err != nil {
 		return err
 	}

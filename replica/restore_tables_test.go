@@ -14,7 +14,7 @@ import (
 
 	"github.com/skshohagmiah/clusterkit"
 	"github.com/skshohagmiah/clusterkit/clustertest"
-	"github.com/skshohagmiah/clusterkit/internal/tablehost"
+	"github.com/skshohagmiah/clusterkit/internal/attach"
 	"github.com/skshohagmiah/clusterkit/internal/testutil/bubble"
 	"github.com/skshohagmiah/clusterkit/raftstore/fsm"
 	"github.com/skshohagmiah/clusterkit/replica/tablebackup"
@@ -241,7 +241,7 @@ func TestRestore_SealEndsWithItsNode(t *testing.T) {
 		backup, _ := l.backUpAndEmpty()
 		l.load(backup, false, "numbers")
 		seal := fsm.SealRestore{ID: raftState(l.kit(1)).Restore.ID, Node: "node-3"}
-		must(l.T, tablehost.Of(l.kit(1)).Operate(l.ctx, seal))
+		must(l.T, attach.Of(l.kit(1)).Operate(l.ctx, seal))
 		a := l.on(1)
 		wantError(l.T, a.numbers.Set(l.timeout(time.Second), "k", 1), ErrUnavailable)
 		must(l.T, a.texts.Set(l.ctx, "k", "another table"))

@@ -9,7 +9,7 @@ import (
 	"time"
 
 	"github.com/skshohagmiah/clusterkit"
-	"github.com/skshohagmiah/clusterkit/internal/tablehost"
+	"github.com/skshohagmiah/clusterkit/internal/attach"
 	"github.com/skshohagmiah/clusterkit/raftstore/fsm"
 	"github.com/skshohagmiah/clusterkit/replica/internal/protocol"
 	"github.com/skshohagmiah/clusterkit/replica/internal/router"
@@ -82,7 +82,7 @@ func TestImport_EndsTheEpochOfOtherStores(t *testing.T) {
 			}
 			return nil
 		})
-		host := tablehost.Of(node.Kit)
+		host := attach.Of(node.Kit)
 		partition := host.Topology().Partitions[0]
 		before, owned, err := host.Acquire(ctx, partition)
 		if err != nil {

@@ -8,8 +8,8 @@ import (
 
 	"github.com/skshohagmiah/clusterkit"
 	"github.com/skshohagmiah/clusterkit/client"
+	"github.com/skshohagmiah/clusterkit/internal/attach"
 	"github.com/skshohagmiah/clusterkit/internal/codec"
-	"github.com/skshohagmiah/clusterkit/internal/tablehost"
 	"github.com/skshohagmiah/clusterkit/internal/topology"
 	"github.com/skshohagmiah/clusterkit/internal/util/guard"
 	"github.com/skshohagmiah/clusterkit/internal/util/textcheck"
@@ -96,7 +96,7 @@ func New[V any](node *clusterkit.ClusterKit, name string, options Options) *Tabl
 }
 
 func declareTable[V any](node *clusterkit.ClusterKit, name string, options Options) (*Table[V], error) {
-	s, err := service.Attach(tablehost.Of(node))
+	s, err := service.Attach(attach.Of(node))
 	if err != nil {
 		return nil, err
 	}

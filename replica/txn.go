@@ -7,7 +7,7 @@ import (
 
 	"github.com/skshohagmiah/clusterkit"
 	"github.com/skshohagmiah/clusterkit/client"
-	"github.com/skshohagmiah/clusterkit/internal/tablehost"
+	"github.com/skshohagmiah/clusterkit/internal/attach"
 	"github.com/skshohagmiah/clusterkit/replica/internal/protocol"
 	"github.com/skshohagmiah/clusterkit/replica/internal/rawtable"
 	"github.com/skshohagmiah/clusterkit/replica/internal/service"
@@ -59,7 +59,7 @@ func Transact[C *clusterkit.ClusterKit | *client.Client](
 	case *client.Client:
 		db = rawtable.ClientDB(cluster)
 	case *clusterkit.ClusterKit:
-		s := service.Of(tablehost.Of(cluster))
+		s := service.Of(attach.Of(cluster))
 		if s == nil {
 			return fmt.Errorf("%w: the node has no tables: declare them with New", ErrInvalid)
 		}

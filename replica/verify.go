@@ -4,7 +4,7 @@ import (
 	"context"
 
 	"github.com/skshohagmiah/clusterkit"
-	"github.com/skshohagmiah/clusterkit/internal/tablehost"
+	"github.com/skshohagmiah/clusterkit/internal/attach"
 	"github.com/skshohagmiah/clusterkit/replica/internal/service"
 	"github.com/skshohagmiah/clusterkit/replica/tableapi"
 )
@@ -21,7 +21,7 @@ import (
 func Verify(
 	ctx context.Context, node *clusterkit.ClusterKit, progress func(tableapi.VerifyReport),
 ) (tableapi.VerifyReport, error) {
-	s := service.Of(tablehost.Of(node))
+	s := service.Of(attach.Of(node))
 	if s == nil {
 		return tableapi.VerifyReport{}, errNoLocalTables
 	}

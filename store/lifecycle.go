@@ -11,7 +11,7 @@ import (
 	"time"
 
 	"github.com/skshohagmiah/clusterkit"
-	"github.com/skshohagmiah/clusterkit/internal/tablehost"
+	"github.com/skshohagmiah/clusterkit/internal/attach"
 	"github.com/skshohagmiah/clusterkit/internal/topology"
 	"github.com/skshohagmiah/clusterkit/internal/util/wakeup"
 )
@@ -25,15 +25,15 @@ const (
 	closeTimeout = 2 * time.Second
 )
 
-// attachment implements tablehost.OwnStore, whose methods are not part of the API of a Store.
+// attachment implements attach.Store, whose methods are not part of the API of a Store.
 type attachment struct{ *Store }
 
-// Open implements tablehost.OwnStore.
-func (a attachment) Open(start uint64, isVolatile bool, recordLoss func() error) (tablehost.StoreProof, error) {
+// Open implements attach.Store.
+func (a attachment) Open(start uint64, isVolatile bool, recordLoss func() error) (attach.StoreProof, error) {
 	if err := a.open(start, isVolatile, recordLoss); err != nil {
-		return tablehost.StoreProof{}, fmt.Errorf("clusterkit: open the store: %w", err)
+		return attach.StoreProof{}, fmt.Errorf("clusterkit: open the store: %w", err)
 	}
-	return tablehost.StoreProof{IsChecked: isVolatile || a.bookmarks != nil, Incarnation: a.predecessor}, nil
+	return attach.StoreProof{IsChecked: isVolatile || a.bookmarks != nil, Incarnation: a.predecessor}, nil
 }
 
 func (s *Store) open(start uint64, isVolatile bool, recordLoss func() error) (err error) {
@@ -150,7 +150,7 @@ func (s *Store) within(ctx context.Context, timeout time.Duration, f func(contex
 	}
 }
 
-// Run implements tablehost.OwnStore.
+// Run implements attach.Store.
 func (a attachment) Run(ctx context.Context) error {
 	defer a.endApplies()
 	a.goroutines.Go(a.applyQueue)
@@ -277,7 +277,7 @@ func (s *Store) isReportedDown() bool {
 	return self != nil && self.Impairment == clusterkit.ImpairmentStoreDown
 }
 
-// Problems implements tablehost.OwnStore.
+// Problems implements attach.Store.
 func (a attachment) Problems() []topology.ServiceProblem {
 	return problemsOf(a.calls.faults(time.Now()), a.ownership.Topology(), a.host.ID())
 }

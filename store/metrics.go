@@ -15,7 +15,7 @@ var counterHelp = map[string]string{
 	"copies":    "Whole partitions that this node's store has loaded.",
 }
 
-// Counts implements tablehost.OwnStore.
+// Counts implements attach.Store.
 func (a attachment) Counts() map[string]uint64 {
 	c := &a.counters
 	return map[string]uint64{"changes": c.changes.Load(), "catch_ups": c.catchUps.Load(), "copies": c.copies.Load()}

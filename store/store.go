@@ -14,8 +14,8 @@ import (
 	"github.com/skshohagmiah/clusterkit"
 	"github.com/skshohagmiah/clusterkit/hooks/ownership"
 	ckhttp "github.com/skshohagmiah/clusterkit/http"
+	"github.com/skshohagmiah/clusterkit/internal/attach"
 	"github.com/skshohagmiah/clusterkit/internal/outcome"
-	"github.com/skshohagmiah/clusterkit/internal/tablehost"
 	"github.com/skshohagmiah/clusterkit/internal/util/wakeup"
 )
 
@@ -108,7 +108,7 @@ type Options struct {
 // Store replicates the [Backend] of one node. Its methods may be called concurrently.
 type Store struct {
 	node      *clusterkit.ClusterKit
-	host      tablehost.Node
+	host      attach.Node
 	ownership *ownership.Manager
 	backend   Backend
 	logger    *slog.Logger
@@ -165,7 +165,7 @@ func New(node *clusterkit.ClusterKit, backend Backend, options Options) (*Store,
 		return nil, fmt.Errorf("%w: HistoryBytes is %d: use a positive size, or 0 for the default",
 			clusterkit.ErrInvalid, options.HistoryBytes)
 	}
-	host := tablehost.Of(node)
+	host := attach.Of(node)
 	s := &Store{
 		node: node, host: host, backend: backend, logger: host.Logger(),
 		tempDir:    cmp.Or(options.TempDir, host.DataDir()),

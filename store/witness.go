@@ -10,7 +10,7 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/skshohagmiah/clusterkit/internal/tablehost"
+	"github.com/skshohagmiah/clusterkit/internal/attach"
 	"github.com/skshohagmiah/clusterkit/internal/topology"
 )
 
@@ -75,7 +75,7 @@ func (w *witness) listen(nodeID string) func(stamp) {
 
 // nodeIDOf returns the node that has opened an accepted connection.
 func nodeIDOf(conn net.Conn) string {
-	if stream, ok := conn.(tablehost.Stream); ok {
+	if stream, ok := conn.(attach.Stream); ok {
 		return stream.NodeID()
 	}
 	return ""

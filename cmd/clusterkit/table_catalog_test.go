@@ -5,7 +5,7 @@ import (
 	"io"
 	"strings"
 
-	"github.com/skshohagmiah/clusterkit/internal/tablehost"
+	"github.com/skshohagmiah/clusterkit/internal/attach"
 	"github.com/skshohagmiah/clusterkit/internal/topology"
 	"github.com/skshohagmiah/clusterkit/raftstore/fsm"
 )
@@ -39,7 +39,7 @@ func checkDrop(n *tableNode) {
 	const name = "../old"
 	create := func() {
 		format := raftState(n.kit).Table("files").Format // No node has to convert such values.
-		host, id := tablehost.Of(n.kit), fmt.Sprint(n.kit.Snapshot().Version)
+		host, id := attach.Of(n.kit), fmt.Sprint(n.kit.Snapshot().Version)
 		begin := fsm.BeginRestore{ID: id, Source: id, Tables: []topology.Table{{Name: name, Format: format}}}
 		n.must(host.Operate(n.ctx, begin, fsm.SealRestore{ID: id, Node: host.ID()}))
 		n.must(host.Operate(n.ctx, fsm.PublishRestore{ID: id, SealedAt: raftState(n.kit).Restore.SealedAt}))

@@ -21,7 +21,7 @@ import (
 	"github.com/skshohagmiah/clusterkit/clustertest"
 	"github.com/skshohagmiah/clusterkit/cmd/clusterkit/internal/archive"
 	"github.com/skshohagmiah/clusterkit/cmd/clusterkit/internal/revert"
-	"github.com/skshohagmiah/clusterkit/internal/tablehost"
+	"github.com/skshohagmiah/clusterkit/internal/attach"
 	"github.com/skshohagmiah/clusterkit/internal/topology"
 	"github.com/skshohagmiah/clusterkit/replica"
 	"github.com/skshohagmiah/clusterkit/replica/lock"
@@ -61,7 +61,7 @@ func newWarehouse(t *testing.T) *warehouse {
 }
 
 func (w *warehouse) record(table string) *topology.Table {
-	return tablehost.Of(w.Node(1)).Topology().Table(table)
+	return attach.Of(w.Node(1)).Topology().Table(table)
 }
 
 func (w *warehouse) set(table, key, value string, options ...replica.WriteOption) {
@@ -392,7 +392,7 @@ func TestTableRevert_NeedsTheRightsOfARestore(t *testing.T) {
 	}, func(node *clusterkit.ClusterKit) { notes = replica.New[string](node, "notes", replica.Options{}) })
 	mustSucceed(t, node.WaitReady(ctx))
 	var w warehouse
-	w.listDelete(tablehost.Of(node).Topology().Table("notes"), "k", "text", "notes")
+	w.listDelete(attach.Of(node).Topology().Table("notes"), "k", "text", "notes")
 	file := filepath.Join(t.TempDir(), "changes")
 	mustSucceed(t, os.WriteFile(file, w.lines.Bytes(), 0o600))
 	for _, role := range roles {

@@ -14,8 +14,8 @@ import (
 	"log/slog"
 
 	"github.com/skshohagmiah/clusterkit/hooks/ownership"
+	"github.com/skshohagmiah/clusterkit/internal/attach"
 	"github.com/skshohagmiah/clusterkit/internal/status/history"
-	"github.com/skshohagmiah/clusterkit/internal/tablehost"
 	"github.com/skshohagmiah/clusterkit/internal/topology"
 	"github.com/skshohagmiah/clusterkit/internal/transport/mesh"
 	"github.com/skshohagmiah/clusterkit/internal/util/wakeup"
@@ -35,7 +35,7 @@ type Publisher struct {
 	Process        ownership.Process
 	History        *history.History
 	Splitter       *Splitter
-	TableService   tablehost.Service // nil without tables
+	TableService   attach.Tables // nil without tables
 	// OnPublish is called when lookups use t, before the subscribers of Ownership are woken.
 	OnPublish func(t *topology.Topology, self *topology.Node)
 }

@@ -8,8 +8,8 @@ import (
 	"sync"
 	"sync/atomic"
 
+	"github.com/skshohagmiah/clusterkit/internal/attach"
 	"github.com/skshohagmiah/clusterkit/internal/node/membership"
-	"github.com/skshohagmiah/clusterkit/internal/tablehost"
 	"github.com/skshohagmiah/clusterkit/internal/topology"
 	"github.com/skshohagmiah/clusterkit/internal/util/guard"
 	"github.com/skshohagmiah/clusterkit/internal/util/wakeup"
@@ -22,7 +22,7 @@ import (
 type Positions struct {
 	Callback atomic.Pointer[func(partition int) (epoch, sequence uint64)]
 	// These fields are set before the node joins, if the program declares tables.
-	Tables        tablehost.Replicas
+	Tables        attach.Replicas
 	DurableTables bool
 }
 

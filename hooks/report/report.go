@@ -14,8 +14,8 @@ import (
 	"time"
 
 	"github.com/skshohagmiah/clusterkit/hooks/ownership"
+	"github.com/skshohagmiah/clusterkit/internal/attach"
 	"github.com/skshohagmiah/clusterkit/internal/node/membership"
-	"github.com/skshohagmiah/clusterkit/internal/tablehost"
 	"github.com/skshohagmiah/clusterkit/internal/topology"
 	"github.com/skshohagmiah/clusterkit/internal/util/wakeup"
 	"github.com/skshohagmiah/clusterkit/raftstore/fsm"
@@ -28,7 +28,7 @@ type Reporter struct {
 	Self       *topology.Node
 	Ownership  *ownership.Manager
 	Proposer   *propose.Proposer
-	Tables     tablehost.Replicas // nil without tables
+	Tables     attach.Replicas // nil without tables
 	Logger     *slog.Logger
 	Positions  *Positions
 	Problems   *Problems

@@ -17,7 +17,7 @@ func TestReportDamage_TransfersOnlyThatRole(t *testing.T) {
 		i := slices.IndexFunc(before.Partitions, func(p *topology.Partition) bool { return p.Primary == victim.ID() })
 
 		started := time.Now()
-		if err := victim.TableHost().ReportDamage(t.Context(), map[int]bool{i: true}, nil); err != nil {
+		if err := victim.Host().ReportDamage(t.Context(), map[int]bool{i: true}, nil); err != nil {
 			t.Fatal(err)
 		}
 		awaitTopology(t, observer, "the replica to leave the in-sync set", func(topo *topology.Topology) bool {

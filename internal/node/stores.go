@@ -13,9 +13,9 @@ import (
 	"sync/atomic"
 
 	"github.com/skshohagmiah/clusterkit/hooks/report"
+	"github.com/skshohagmiah/clusterkit/internal/attach"
 	"github.com/skshohagmiah/clusterkit/internal/config"
 	"github.com/skshohagmiah/clusterkit/internal/status/lifecycle"
-	"github.com/skshohagmiah/clusterkit/internal/tablehost"
 	"github.com/skshohagmiah/clusterkit/internal/topology"
 	"github.com/skshohagmiah/clusterkit/internal/util/guard"
 	"github.com/skshohagmiah/clusterkit/internal/version"
@@ -25,10 +25,10 @@ import (
 // localStore is a cache or the tables: data that opens and closes together with the node.
 type localStore struct {
 	name string
-	// open and run are described at tablehost.Node.AttachCache.
+	// open and run are described at attach.Node.AttachCache.
 	open func() error
 	run  func(context.Context) error
-	// handOver is set for a cache; see tablehost.Node.AttachCache.
+	// handOver is set for a cache; see attach.Node.AttachCache.
 	handOver func(context.Context)
 }
 
@@ -46,11 +46,11 @@ type Stores struct {
 	mu         sync.Mutex
 	stores     []localStore
 	collectors []collectFunc
-	tables     tablehost.Service // nil if the program declares no tables
+	tables     attach.Tables // nil if the program declares no tables
 
 	// open sets these fields, before the node joins its cluster.
 	tablesOnDisk  bool                   // the value of topology.Node.TablesOnDisk
-	tableReplicas tablehost.Replicas     // nil without tables
+	tableReplicas attach.Replicas        // nil without tables
 	declarations  []fsm.TableDeclaration // nil without tables
 }
 

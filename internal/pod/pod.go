@@ -16,7 +16,7 @@ import (
 	"time"
 
 	"github.com/skshohagmiah/clusterkit"
-	"github.com/skshohagmiah/clusterkit/internal/tablehost"
+	"github.com/skshohagmiah/clusterkit/internal/attach"
 	"github.com/skshohagmiah/clusterkit/internal/topology"
 	"github.com/skshohagmiah/clusterkit/internal/util/wakeup"
 	"github.com/skshohagmiah/clusterkit/raftstore"
@@ -33,7 +33,7 @@ const (
 // Pod runs one process of a node in a StatefulSet. It is not safe for concurrent use.
 type Pod struct {
 	node   *clusterkit.ClusterKit
-	host   tablehost.Node
+	host   attach.Node
 	logger *slog.Logger
 	dir    dataDir
 	api    API
@@ -49,7 +49,7 @@ type Pod struct {
 // New prepares the start of a node in the pod with the given UID. The node must not have started.
 // The error is ErrInvalid if the node runs in Kubernetes without the UID or the name of its pod.
 func New(node *clusterkit.ClusterKit, api API, uid string) (*Pod, error) {
-	host := tablehost.Of(node)
+	host := attach.Of(node)
 	p := &Pod{node: node, host: host, logger: host.Logger(), dir: dataDir(host.DataDir()), api: api, uid: uid}
 	if api.URL == "" {
 		return p, nil

@@ -51,7 +51,7 @@ var layers = []layer{
 		"internal/config",
 	}},
 
-	// Tables reach their node only through internal/tablehost. A client runs only their calls.
+	// Tables reach their node only through internal/attach. A client runs only their calls.
 	{name: "tables: services", dir: "replica/internal", avoids: components, rows: []string{
 		"service",
 	}},
@@ -89,7 +89,7 @@ var layers = []layer{
 	}},
 
 	{name: "data path", rows: []string{
-		"internal/tablehost",
+		"internal/attach",
 		"hooks/ownership",
 	}},
 	{name: "components", rows: []string{

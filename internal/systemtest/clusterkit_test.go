@@ -6,7 +6,7 @@ import (
 	"testing"
 
 	"github.com/skshohagmiah/clusterkit"
-	"github.com/skshohagmiah/clusterkit/internal/tablehost"
+	"github.com/skshohagmiah/clusterkit/internal/attach"
 )
 
 func TestShutdown_ReturnsWhenContextIsDone(t *testing.T) {
@@ -59,7 +59,7 @@ func TestAcquire_ContextIsCanceledWhenNodeStops(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	token, ownedCtx, err := tablehost.Of(ck).Acquire(t.Context(), raftState(ck).Partitions[p.Index])
+	token, ownedCtx, err := attach.Of(ck).Acquire(t.Context(), raftState(ck).Partitions[p.Index])
 	if err != nil {
 		t.Fatal(err)
 	}

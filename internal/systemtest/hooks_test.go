@@ -8,7 +8,7 @@ import (
 
 	"github.com/skshohagmiah/clusterkit"
 	"github.com/skshohagmiah/clusterkit/clustertest"
-	"github.com/skshohagmiah/clusterkit/internal/tablehost"
+	"github.com/skshohagmiah/clusterkit/internal/attach"
 	"github.com/skshohagmiah/clusterkit/internal/testutil/bubble"
 	"github.com/skshohagmiah/clusterkit/replica"
 	"github.com/skshohagmiah/clusterkit/topology"
@@ -131,7 +131,7 @@ func checkRestartHooks(t *testing.T, c *clustertest.Cluster[*lifecycle]) {
 	time.Sleep(downtime)
 	c.Restart(2)
 	back := hooks.rejoins.await(t, "OnEvent", func(e topology.Event) bool { return e.Node.ID == "node-2" })
-	if back.Node.Incarnation != tablehost.Of(c.Node(2)).Incarnation() || back.Duration < downtime ||
+	if back.Node.Incarnation != attach.Of(c.Node(2)).Incarnation() || back.Duration < downtime ||
 		!slices.Equal(back.Partitions, replicas) {
 		t.Errorf("OnEvent got %+v, want the new incarnation, %v offline and %v", back, downtime, replicas)
 	}

@@ -20,7 +20,7 @@ import (
 	"github.com/skshohagmiah/clusterkit"
 	"github.com/skshohagmiah/clusterkit/client"
 	"github.com/skshohagmiah/clusterkit/clustertest"
-	"github.com/skshohagmiah/clusterkit/internal/tablehost"
+	"github.com/skshohagmiah/clusterkit/internal/attach"
 	"github.com/skshohagmiah/clusterkit/internal/testutil/bubble"
 	"github.com/skshohagmiah/clusterkit/internal/testutil/simnet"
 	"github.com/skshohagmiah/clusterkit/replica"
@@ -130,8 +130,8 @@ func TestStalledLog_MetricCountsTheDroppedRecords(t *testing.T) {
 			return regexp.MustCompile(`\nclusterkit_log_records_dropped_total [1-9]`).Match(response.Body.Bytes())
 		}
 		for i := range 2000 {
-			tablehost.Of(c.Node(0)).Logger().Info("record", "number", i)
-			tablehost.Of(c.Node(1)).Logger().Info("record", "number", i)
+			attach.Of(c.Node(0)).Logger().Info("record", "number", i)
+			attach.Of(c.Node(1)).Logger().Info("record", "number", i)
 		}
 		if !hasDropped(0) || hasDropped(1) {
 			t.Errorf("the nodes report drops: %t and %t, want only the first", hasDropped(0), hasDropped(1))

@@ -12,7 +12,7 @@ import (
 	"time"
 
 	"github.com/skshohagmiah/clusterkit"
-	"github.com/skshohagmiah/clusterkit/internal/tablehost"
+	"github.com/skshohagmiah/clusterkit/internal/attach"
 	"github.com/skshohagmiah/clusterkit/internal/testutil/bubble"
 	"github.com/skshohagmiah/clusterkit/replica"
 )
@@ -133,7 +133,7 @@ func TestSingleton_ContextEndsBeforeTheLease(t *testing.T) {
 			bubble.Test(t, func(t *testing.T) {
 				c := newOwnerCluster(t, 5, noSetup, withoutRideThrough)
 				p := c.partitionOf(c.keyOn(1))
-				host := tablehost.Of(c.Node(1))
+				host := attach.Of(c.Node(1))
 				_, acquired, err := host.Acquire(t.Context(), host.Topology().Partitions[p.Index])
 				if err != nil {
 					t.Fatal(err)

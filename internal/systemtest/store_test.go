@@ -7,7 +7,7 @@ import (
 	"testing"
 
 	"github.com/skshohagmiah/clusterkit"
-	"github.com/skshohagmiah/clusterkit/internal/tablehost"
+	"github.com/skshohagmiah/clusterkit/internal/attach"
 	"github.com/skshohagmiah/clusterkit/internal/testutil/simnet"
 )
 
@@ -71,7 +71,7 @@ type attachedStore interface {
 
 func mustRegister(t *testing.T, ck *clusterkit.ClusterKit, name string, store attachedStore) {
 	t.Helper()
-	must(t, tablehost.Of(ck).AttachCache(name, store.Open, store.Run, nil))
+	must(t, attach.Of(ck).AttachCache(name, store.Open, store.Run, nil))
 }
 
 func TestAttachCache_Errors(t *testing.T) {
@@ -79,7 +79,7 @@ func TestAttachCache_Errors(t *testing.T) {
 	ck := newTestNode(t)
 	check := func(name string, store attachedStore, want error) {
 		t.Helper()
-		if err := tablehost.Of(ck).AttachCache(name, store.Open, store.Run, nil); !errors.Is(err, want) {
+		if err := attach.Of(ck).AttachCache(name, store.Open, store.Run, nil); !errors.Is(err, want) {
 			t.Errorf("AttachCache(%q) = %v, want %v", name, err, want)
 		}
 	}

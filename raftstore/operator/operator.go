@@ -14,10 +14,10 @@ import (
 	"time"
 
 	"github.com/skshohagmiah/clusterkit/hooks/ownership"
+	"github.com/skshohagmiah/clusterkit/internal/attach"
 	"github.com/skshohagmiah/clusterkit/internal/config"
 	"github.com/skshohagmiah/clusterkit/internal/node/membership"
 	"github.com/skshohagmiah/clusterkit/internal/status/health"
-	"github.com/skshohagmiah/clusterkit/internal/tablehost"
 	"github.com/skshohagmiah/clusterkit/internal/topology"
 	"github.com/skshohagmiah/clusterkit/internal/util/wakeup"
 	"github.com/skshohagmiah/clusterkit/raftstore/admission"
@@ -40,12 +40,12 @@ type Operator struct {
 	config    *config.Config
 	ownership *ownership.Manager
 	proposer  func() *propose.Proposer
-	tables    func() tablehost.Service
+	tables    func() attach.Tables
 }
 
 // New returns an Operator. proposer returns nil until the node has found its cluster, and tables if it has none.
 func New(
-	c *config.Config, manager *ownership.Manager, proposer func() *propose.Proposer, tables func() tablehost.Service,
+	c *config.Config, manager *ownership.Manager, proposer func() *propose.Proposer, tables func() attach.Tables,
 ) *Operator {
 	return &Operator{config: c, ownership: manager, proposer: proposer, tables: tables}
 }

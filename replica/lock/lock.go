@@ -40,7 +40,7 @@ import (
 
 	"github.com/skshohagmiah/clusterkit"
 	"github.com/skshohagmiah/clusterkit/client"
-	"github.com/skshohagmiah/clusterkit/internal/tablehost"
+	"github.com/skshohagmiah/clusterkit/internal/attach"
 	"github.com/skshohagmiah/clusterkit/internal/util/wakeup"
 	"github.com/skshohagmiah/clusterkit/replica"
 	"github.com/skshohagmiah/clusterkit/replica/internal/rawtable"
@@ -96,7 +96,7 @@ type Table struct {
 	call   replica.Call[queue.Request, uint64]
 	router *router.Router
 	// node is nil in a client.
-	node tablehost.Node
+	node attach.Node
 	// err is set if New was called too late.
 	err error
 
@@ -107,7 +107,7 @@ type Table struct {
 // New declares a table of locks. Call it before Start, on every node. The name is that of a table, and must differ
 // from those of all other tables. Start reports an invalid declaration, as for replica.New.
 func New(node *clusterkit.ClusterKit, name string) *Table {
-	host := tablehost.Of(node)
+	host := attach.Of(node)
 	tables, err := service.Attach(host)
 	if err != nil {
 		return &Table{err: err}
@@ -126,7 +126,7 @@ func Dial(c *client.Client, name string) (*Table, error) {
 	return newTable(queues, rawtable.ClientDB(c), nil), nil
 }
 
-func newTable(queues *replica.Table[queue.Queue], db *rawtable.DB, node tablehost.Node) *Table {
+func newTable(queues *replica.Table[queue.Queue], db *rawtable.DB, node attach.Node) *Table {
 	t := &Table{queues: queues, router: db.Router(), node: node, watchers: make(map[string]*watcher)}
 	t.call = replica.Method(queues, "lock", t.apply)
 	return t

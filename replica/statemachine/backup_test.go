@@ -14,7 +14,7 @@ import (
 
 	"github.com/skshohagmiah/clusterkit"
 	"github.com/skshohagmiah/clusterkit/clustertest"
-	"github.com/skshohagmiah/clusterkit/internal/tablehost"
+	"github.com/skshohagmiah/clusterkit/internal/attach"
 	"github.com/skshohagmiah/clusterkit/internal/testutil/bubble"
 	"github.com/skshohagmiah/clusterkit/internal/topology"
 	"github.com/skshohagmiah/clusterkit/raftstore/fsm"
@@ -46,7 +46,7 @@ func (b *backup) isDone() bool { return len(b.chunks) > 0 && b.cursor == "" }
 // exportChunk adds one chunk to a backup. No request may take long, whatever the machine does.
 func (c *cluster) exportChunk(b *backup) error {
 	started := time.Now()
-	data, cursor, err := service.Of(tablehost.Of(c.Node(c.Running()[0]))).Export(c.t.Context(), b.cursor)
+	data, cursor, err := service.Of(attach.Of(c.Node(c.Running()[0]))).Export(c.t.Context(), b.cursor)
 	if took := time.Since(started); took > 15*time.Second {
 		c.t.Errorf("one chunk took %v", took)
 	}
@@ -84,7 +84,7 @@ func (b *backup) plan(options tablebackup.Options) *tablebackup.Plan {
 }
 
 func (c *cluster) importChunk(chunk *tablebackup.Chunk) error {
-	return service.Of(tablehost.Of(c.Node(c.Running()[0]))).Import(c.t.Context(), must(json.Marshal(chunk)))
+	return service.Of(attach.Of(c.Node(c.Running()[0]))).Import(c.t.Context(), must(json.Marshal(chunk)))
 }
 
 // loadBackup sends all requests of a restore but the last, each of them twice. The result sends the last one.
@@ -360,7 +360,7 @@ func TestBackup_SkipsAMachineThatIsDroppedDuringIt(t *testing.T) {
 		for len(b.chunks) == 0 || !slices.ContainsFunc(b.chunks[len(b.chunks)-1].Parts, isOfCopy) {
 			c.succeed(c.exportChunk(b))
 		}
-		c.succeed(tablehost.Of(c.Node(0)).Operate(t.Context(), fsm.DropTable{Name: "copy"}), c.finishBackup(b))
+		c.succeed(attach.Of(c.Node(0)).Operate(t.Context(), fsm.DropTable{Name: "copy"}), c.finishBackup(b))
 		if tables := b.plan(tablebackup.Options{}).Tables; len(tables) != 1 || tables[0].Name != machineName {
 			t.Errorf("the backup has %+v", tables)
 		}
@@ -382,12 +382,12 @@ func TestRestore_KeepsAMachineUntilTheNodesDeclareIt(t *testing.T) {
 			c.undeclared.Store(nodeID(i), true)
 		}
 		restartAll()
-		c.succeed(tablehost.Of(c.Node(0)).Operate(t.Context(), fsm.DropTable{Name: machineName}))
+		c.succeed(attach.Of(c.Node(0)).Operate(t.Context(), fsm.DropTable{Name: machineName}))
 		c.restore(b, onlyMachine)
 		// Such a machine is part of the next backup, but no node could check its replacement.
 		b = c.backUp()
 		wantRefusal(t, c.loadBackup(b, overwrite)(), clusterkit.ErrConflict, "table drop")
-		c.succeed(tablehost.Of(c.Node(0)).Operate(t.Context(), fsm.DropTable{Name: machineName}))
+		c.succeed(attach.Of(c.Node(0)).Operate(t.Context(), fsm.DropTable{Name: machineName}))
 		c.restore(b, onlyMachine)
 		c.undeclared.Clear()
 		restartAll()
@@ -445,12 +445,12 @@ func TestRestore_ReplacesAUsedMachineAtOneMoment(t *testing.T) {
 			})
 		}
 		time.Sleep(100 * time.Millisecond)
-		before := tablehost.Of(c.Node(0)).Topology()
+		before := attach.Of(c.Node(0)).Topology()
 		err := publish()
 		callers.Wait()
 		c.succeed(err)
 		// A trim that was meant for the old machine must miss the new one.
-		sender := service.Of(tablehost.Of(c.Node(0))).DB().Router()
+		sender := service.Of(attach.Of(c.Node(0))).DB().Router()
 		trim := protocol.Write{
 			Scope: protocol.Key{Table: machineName}, Calls: []protocol.Call{{ID: sender.NewCallID()}},
 			Log: protocol.LogChange{Kind: protocol.LogTrim},
@@ -536,7 +536,7 @@ func TestRestore_RefusesWhatCannotWork(t *testing.T) {
 				})
 				return replica.New[add](node, "notes", replica.Options{})
 			}, func(_ int, o *clusterkit.Options) { o.Config.PartitionCount = test.partitions })
-			host := tablehost.Of(target.Node(0))
+			host := attach.Of(target.Node(0))
 			request := b.plan(tablebackup.Options{Tables: onlyMachine.Tables, As: test.as, Overwrite: true}).Begin()
 			request.Restore.Hash += test.hash
 			err := service.Of(host).Import(t.Context(), must(json.Marshal(request)))

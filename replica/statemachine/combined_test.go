@@ -11,7 +11,7 @@ import (
 
 	"github.com/skshohagmiah/clusterkit"
 	"github.com/skshohagmiah/clusterkit/clustertest"
-	"github.com/skshohagmiah/clusterkit/internal/tablehost"
+	"github.com/skshohagmiah/clusterkit/internal/attach"
 	"github.com/skshohagmiah/clusterkit/internal/testutil/bubble"
 	"github.com/skshohagmiah/clusterkit/replica"
 	"github.com/skshohagmiah/clusterkit/replica/internal/service"
@@ -45,7 +45,7 @@ func (k kind) with(options ...statemachine.Option) func(*clusterkit.ClusterKit, 
 // withOneBinary is with for nodes whose restarts do not count as deployments.
 func (k kind) withOneBinary(options ...statemachine.Option) func(*clusterkit.ClusterKit, *faults) app {
 	return func(node *clusterkit.ClusterKit, f *faults) app {
-		must(service.Attach(tablehost.Of(node))).SetBuild(1)
+		must(service.Attach(attach.Of(node))).SetBuild(1)
 		return k.declare(node, f, options...)
 	}
 }
@@ -257,7 +257,7 @@ func TestChecksum_ThatHangsOnAFollowerDoesNotStopThePartition(t *testing.T) {
 		defer victim.Store("")
 		ctx, cancel := context.WithTimeout(t.Context(), time.Second)
 		defer cancel()
-		topology := tablehost.Of(c.Node(0)).Topology()
+		topology := attach.Of(c.Node(0)).Topology()
 		if _, err := c.manager(0).Checksums(ctx, topology, topology.Table(machineName), 0); err == nil {
 			t.Error("the comparison has not waited for the follower")
 		}

@@ -11,7 +11,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/skshohagmiah/clusterkit/internal/tablehost"
+	"github.com/skshohagmiah/clusterkit/internal/attach"
 	"github.com/skshohagmiah/clusterkit/replica/internal/server"
 	"github.com/skshohagmiah/clusterkit/replica/internal/service"
 )
@@ -33,7 +33,7 @@ func (c *cluster) damageLog(victims ...int) {
 	c.check()
 	nodes := c.Running()
 	for _, node := range nodes {
-		if err := service.Of(tablehost.Of(c.Node(node))).Server().Storage().Flush(c.t.Context()); err != nil {
+		if err := service.Of(attach.Of(c.Node(node))).Server().Storage().Flush(c.t.Context()); err != nil {
 			c.t.Fatal(err)
 		}
 	}

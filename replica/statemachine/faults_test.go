@@ -14,7 +14,7 @@ import (
 	"time"
 
 	"github.com/skshohagmiah/clusterkit"
-	"github.com/skshohagmiah/clusterkit/internal/tablehost"
+	"github.com/skshohagmiah/clusterkit/internal/attach"
 	"github.com/skshohagmiah/clusterkit/replica"
 	"github.com/skshohagmiah/clusterkit/replica/internal/machine"
 	"github.com/skshohagmiah/clusterkit/replica/statemachine"
@@ -138,7 +138,7 @@ func TestSkip_IsStillReportedAfterSplits(t *testing.T) {
 			c.succeed(c.skip(keys[i], false))
 			// The replica that reports its recovery last leaves the in-sync set for a moment.
 			c.await("all replicas have recovered", func() bool {
-				return !tablehost.Of(c.Node(0)).Topology().Partitions[c.partitionOf(keys[i]).Index].HasDamage()
+				return !attach.Of(c.Node(0)).Topology().Partitions[c.partitionOf(keys[i]).Index].HasDamage()
 			})
 			c.addToAll(1)
 			c.check()

@@ -20,7 +20,7 @@ import (
 
 	"github.com/skshohagmiah/clusterkit"
 	"github.com/skshohagmiah/clusterkit/clustertest"
-	"github.com/skshohagmiah/clusterkit/internal/tablehost"
+	"github.com/skshohagmiah/clusterkit/internal/attach"
 	"github.com/skshohagmiah/clusterkit/internal/testutil/bubble"
 	"github.com/skshohagmiah/clusterkit/replica/internal/machine"
 	"github.com/skshohagmiah/clusterkit/replica/internal/service"
@@ -222,7 +222,7 @@ func newClusterWithLease(
 	c := &cluster{t: t, faults: &faults{}, totals: make(map[string]int64)}
 	setup := func(node *clusterkit.ClusterKit) app {
 		if _, lacks := c.undeclared.Load(node.GetMyNodeID()); lacks {
-			must(service.Attach(tablehost.Of(node)))
+			must(service.Attach(attach.Of(node)))
 			return app{}
 		}
 		return k.declare(node, c.faults, options...)
@@ -320,7 +320,7 @@ func (c *cluster) startLoad(node int) (stop func()) {
 }
 
 func (c *cluster) manager(node int) *machine.Manager {
-	return service.Of(tablehost.Of(c.Node(node))).Machines()
+	return service.Of(attach.Of(c.Node(node))).Machines()
 }
 
 // status returns the replica of a partition on a node, or the zero Status.
@@ -414,7 +414,7 @@ func (c *cluster) check() {
 		}
 	}
 	node := c.anyNode()
-	t := tablehost.Of(c.Node(node)).Topology()
+	t := attach.Of(c.Node(node)).Topology()
 	for _, p := range t.Partitions {
 		checksums, err := c.manager(node).Checksums(c.t.Context(), t, t.Table(machineName), p.Index)
 		if err != nil || len(checksums) != p.InSync() {

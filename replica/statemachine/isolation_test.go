@@ -11,7 +11,7 @@ import (
 	"time"
 
 	"github.com/skshohagmiah/clusterkit"
-	"github.com/skshohagmiah/clusterkit/internal/tablehost"
+	"github.com/skshohagmiah/clusterkit/internal/attach"
 	"github.com/skshohagmiah/clusterkit/replica"
 	"github.com/skshohagmiah/clusterkit/replica/statemachine"
 	"github.com/skshohagmiah/clusterkit/topology"
@@ -85,7 +85,7 @@ func TestStoppedMachine_IsNotReportedAsDamage(t *testing.T) {
 		c.succeed(c.readiness(0))
 
 		// Damage in the same replica is reported alongside the machine's fault.
-		host := tablehost.Of(c.Node(0))
+		host := attach.Of(c.Node(0))
 		c.succeed(host.ReportDamage(t.Context(), map[int]bool{c.partitionOf("k").Index: true}, nil))
 		if found := host.Topology().Node(nodeID(0)).DamageFound; found != 1 {
 			t.Errorf("the node has counted damage %d times, want 1", found)

@@ -13,7 +13,7 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 
 	"github.com/skshohagmiah/clusterkit"
-	"github.com/skshohagmiah/clusterkit/internal/tablehost"
+	"github.com/skshohagmiah/clusterkit/internal/attach"
 	"github.com/skshohagmiah/clusterkit/internal/topology"
 	"github.com/skshohagmiah/clusterkit/replica"
 	"github.com/skshohagmiah/clusterkit/replica/internal/server"
@@ -87,7 +87,7 @@ func (smallDisk) GetDiskUsage(string) (vfs.DiskUsage, error) {
 func TestFullDisk_KeepsRoomForTheNextOpen(t *testing.T) {
 	declare := func(node *clusterkit.ClusterKit, f *faults) app {
 		declared := inMemory.declare(node, f, smallLog)
-		service.Of(tablehost.Of(node)).AdjustServer(func(c *server.Config) { c.Storage.FS = smallDisk{vfs.Default} })
+		service.Of(attach.Of(node)).AdjustServer(func(c *server.Config) { c.Storage.FS = smallDisk{vfs.Default} })
 		return declared
 	}
 	runCustom(t, 1, 1, declare, func(t *testing.T, c *cluster) {

@@ -18,7 +18,7 @@ import (
 	"github.com/skshohagmiah/clusterkit"
 	"github.com/skshohagmiah/clusterkit/client"
 	"github.com/skshohagmiah/clusterkit/clustertest"
-	"github.com/skshohagmiah/clusterkit/internal/tablehost"
+	"github.com/skshohagmiah/clusterkit/internal/attach"
 	"github.com/skshohagmiah/clusterkit/internal/testutil/bubble"
 	"github.com/skshohagmiah/clusterkit/replica"
 	"github.com/skshohagmiah/clusterkit/replica/internal/machine"
@@ -506,7 +506,7 @@ func TestDirectories_CountForTheDiskWatermarks(t *testing.T) {
 		c := newCluster(t, onDisk, 1)
 		c.addToAll(1)
 		recorded := func() int64 {
-			current := tablehost.Of(c.Node(0)).Topology()
+			current := attach.Of(c.Node(0)).Topology()
 			return current.SizeOf(current.Partitions[0])
 		}
 		if recorded() >= size {

@@ -6,8 +6,8 @@ import (
 	"errors"
 	"fmt"
 
+	"github.com/skshohagmiah/clusterkit/internal/attach"
 	"github.com/skshohagmiah/clusterkit/internal/codec"
-	"github.com/skshohagmiah/clusterkit/internal/tablehost"
 	"github.com/skshohagmiah/clusterkit/replica"
 	"github.com/skshohagmiah/clusterkit/replica/internal/machine"
 	"github.com/skshohagmiah/clusterkit/replica/internal/protocol"
@@ -27,7 +27,7 @@ type Query[Q, A any] struct {
 	questions *codec.Typed[Q]
 	answers   *codec.Typed[A]
 	// node is nil in a client.
-	node tablehost.Node
+	node attach.Node
 }
 
 // NewQuery declares a function that reads a machine on the key's primary. Call it before Start, with the same name and
@@ -60,7 +60,7 @@ func NewQuery[M Machine[C, R], C, R, Q, A any](
 	if err != nil {
 		return &Query[Q, A]{raw: rawtable.Invalid(set.raw.Name(), err)}
 	}
-	q.node = tablehost.Of(set.node)
+	q.node = attach.Of(set.node)
 	return q
 }
 
@@ -108,7 +108,7 @@ func (q *Query[Q, A]) Wait(ctx context.Context, key string, question Q) (A, erro
 	}
 	answer, err = q.call(waitCtx, key, question, q.raw.WatchQuery)
 	if err != nil && waitCtx.Err() != nil {
-		err = fmt.Errorf("%w: %w", ErrNoAnswer, cmp.Or(tableerr.Cause(ctx), tablehost.ErrStopped))
+		err = fmt.Errorf("%w: %w", ErrNoAnswer, cmp.Or(tableerr.Cause(ctx), attach.ErrStopped))
 	}
 	return answer, err
 }

@@ -8,7 +8,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/skshohagmiah/clusterkit/internal/tablehost"
+	"github.com/skshohagmiah/clusterkit/internal/attach"
 	"github.com/skshohagmiah/clusterkit/replica"
 	"github.com/skshohagmiah/clusterkit/replica/internal/service"
 	"github.com/skshohagmiah/clusterkit/replica/tablebackup"
@@ -24,7 +24,7 @@ type followedBackup struct {
 
 func (c *cluster) readChanges(request *tablebackup.ChangesRequest) (changes tablebackup.Changes) {
 	c.t.Helper()
-	data, _, err := service.Of(tablehost.Of(c.Node(c.Running()[0]))).Export(c.t.Context(), request.Cursor())
+	data, _, err := service.Of(attach.Of(c.Node(c.Running()[0]))).Export(c.t.Context(), request.Cursor())
 	c.succeed(err, json.Unmarshal(data, &changes))
 	if len(changes.Pages) != changes.Partitions {
 		c.t.Fatalf("got %+v, want a page for each partition", changes)

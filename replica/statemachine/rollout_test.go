@@ -12,7 +12,7 @@ import (
 	"time"
 
 	"github.com/skshohagmiah/clusterkit"
-	"github.com/skshohagmiah/clusterkit/internal/tablehost"
+	"github.com/skshohagmiah/clusterkit/internal/attach"
 	"github.com/skshohagmiah/clusterkit/internal/topology"
 	"github.com/skshohagmiah/clusterkit/replica"
 	"github.com/skshohagmiah/clusterkit/replica/internal/service"
@@ -89,7 +89,7 @@ func (c durableBuiltCounters) Sync() error { return c.write(c.dir) }
 
 func (r *rollout) declare(k kind, node *clusterkit.ClusterKit, f *faults) app {
 	b := r.next
-	must(service.Attach(tablehost.Of(node))).SetBuild(b.id)
+	must(service.Attach(attach.Of(node))).SetBuild(b.id)
 	open := func(dir string) (builtCounters, error) {
 		c, err := f.open(node.GetMyNodeID(), dir)
 		if b.forgets && err == nil { // It also changes the files, as a schema change in open does.

@@ -10,7 +10,7 @@ import (
 	"time"
 
 	"github.com/skshohagmiah/clusterkit"
-	"github.com/skshohagmiah/clusterkit/internal/tablehost"
+	"github.com/skshohagmiah/clusterkit/internal/attach"
 	"github.com/skshohagmiah/clusterkit/replica"
 	"github.com/skshohagmiah/clusterkit/replica/internal/machine"
 	"github.com/skshohagmiah/clusterkit/replica/statemachine"
@@ -21,7 +21,7 @@ import (
 func (c *cluster) stoppedAt(key string) (index uint64) {
 	c.t.Helper()
 	c.await("the replicas have stopped", func() bool {
-		p := tablehost.Of(c.Node(c.anyNode())).Topology().Partitions[c.partitionOf(key).Index]
+		p := attach.Of(c.Node(c.anyNode())).Topology().Partitions[c.partitionOf(key).Index]
 		indexes := make(map[uint64]bool)
 		for _, node := range c.Running() {
 			if p.Replica(nodeID(node)) != nil {

@@ -12,7 +12,7 @@ import (
 
 	"github.com/skshohagmiah/clusterkit"
 	"github.com/skshohagmiah/clusterkit/clustertest"
-	"github.com/skshohagmiah/clusterkit/internal/tablehost"
+	"github.com/skshohagmiah/clusterkit/internal/attach"
 	"github.com/skshohagmiah/clusterkit/internal/testutil/bubble"
 	"github.com/skshohagmiah/clusterkit/internal/topology"
 	"github.com/skshohagmiah/clusterkit/raftstore/fsm"
@@ -49,7 +49,7 @@ func (c *cluster) serve(duration, pause time.Duration) int64 {
 
 // replicasOn returns a node's replicas that are in a state.
 func (c *cluster) replicasOn(node int, state topology.ReplicaState) (replicas []topology.Replica) {
-	for _, p := range tablehost.Of(c.Node(0)).Topology().Partitions {
+	for _, p := range attach.Of(c.Node(0)).Topology().Partitions {
 		if r := p.Replica(nodeID(node)); r.State == state {
 			replicas = append(replicas, *r)
 		}
@@ -183,7 +183,7 @@ func TestSlowApply_RollingRestart(t *testing.T) {
 					c.Restart(node)
 					c.serve(25*time.Second, 100*time.Millisecond)
 					c.wantText("the health", fmt.Sprint(c.Node(0).Health().Problems), nodeID(2)+" is suspended")
-					if roles := fsm.PrimaryCounts(tablehost.Of(c.Node(0)).Topology()); roles[nodeID(1)] != 2 {
+					if roles := fsm.PrimaryCounts(attach.Of(c.Node(0)).Topology()); roles[nodeID(1)] != 2 {
 						t.Errorf("after the restart of %s, the roles are %v", nodeID(node), roles)
 					}
 				}

@@ -14,7 +14,7 @@ import (
 
 	"github.com/skshohagmiah/clusterkit"
 	"github.com/skshohagmiah/clusterkit/clustertest"
-	"github.com/skshohagmiah/clusterkit/internal/tablehost"
+	"github.com/skshohagmiah/clusterkit/internal/attach"
 	"github.com/skshohagmiah/clusterkit/replica"
 	"github.com/skshohagmiah/clusterkit/replica/internal/machine"
 	"github.com/skshohagmiah/clusterkit/replica/internal/server"
@@ -45,7 +45,7 @@ func newFillableCluster(t *testing.T, k kind, nodes int, options ...statemachine
 	c.Cluster = clustertest.NewCluster(t, nodes, func(node *clusterkit.ClusterKit) app {
 		declared := k.declare(node, c.faults, options...)
 		if nodeNumber(node.GetMyNodeID()) < nodes {
-			service.Of(tablehost.Of(node)).AdjustServer(func(config *server.Config) { config.Storage.FS = disk })
+			service.Of(attach.Of(node)).AdjustServer(func(config *server.Config) { config.Storage.FS = disk })
 		}
 		return declared
 	}, func(_ int, o *clusterkit.Options) { o.Config.PartitionCount, o.Config.ReplicationFactor = 4, nodes })

@@ -10,8 +10,8 @@ import (
 
 	"github.com/skshohagmiah/clusterkit"
 	"github.com/skshohagmiah/clusterkit/client"
+	"github.com/skshohagmiah/clusterkit/internal/attach"
 	"github.com/skshohagmiah/clusterkit/internal/codec"
-	"github.com/skshohagmiah/clusterkit/internal/tablehost"
 	"github.com/skshohagmiah/clusterkit/internal/topology"
 	"github.com/skshohagmiah/clusterkit/internal/util/guard"
 	"github.com/skshohagmiah/clusterkit/internal/util/textcheck"
@@ -73,7 +73,7 @@ func New[M Machine[C, R], C, R any](
 }
 
 func (s *Set[M, C, R]) declare(name string, open func(string) (M, error), list []Option) (err error) {
-	if s.service, err = service.Attach(tablehost.Of(s.node)); err != nil {
+	if s.service, err = service.Attach(attach.Of(s.node)); err != nil {
 		return err
 	}
 	o, err := s.configure(name, list)
@@ -212,7 +212,7 @@ func (s *Set[M, C, R]) KeyIn(partition int) (string, error) {
 	if err := s.raw.Err(); err != nil {
 		return "", err
 	}
-	t := tablehost.Of(s.node).Topology()
+	t := attach.Of(s.node).Topology()
 	hash, err := ring.ParseHash(t.Hash)
 	if err != nil || len(t.Partitions) == 0 {
 		return "", clusterkit.ErrNotReady
@@ -262,7 +262,7 @@ func (s *Set[M, C, R]) Read(ctx context.Context, key string, read func(M) error)
 			if err == nil {
 				hashed, _ := ring.HashTag(key)
 				s.node.ReportLoad(hashed, 1) // A read sends no request that the service could count.
-				tablehost.Of(s.node).Meter().Observe(time.Since(start), 0)
+				attach.Of(s.node).Meter().Observe(time.Since(start), 0)
 				return tableerr.FromFault(readErr)
 			}
 		}

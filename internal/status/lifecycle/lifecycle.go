@@ -9,8 +9,8 @@ import (
 	"sync"
 
 	"github.com/skshohagmiah/clusterkit/hooks/ownership"
+	"github.com/skshohagmiah/clusterkit/internal/attach"
 	"github.com/skshohagmiah/clusterkit/internal/node/membership"
-	"github.com/skshohagmiah/clusterkit/internal/tablehost"
 	"github.com/skshohagmiah/clusterkit/internal/topology"
 )
 
@@ -137,13 +137,13 @@ func (l *Tracker) Err() error {
 	return l.cause
 }
 
-// CheckNotStarted returns ownership.ErrStopped or tablehost.ErrStarted unless the node is new.
+// CheckNotStarted returns ownership.ErrStopped or attach.ErrStarted unless the node is new.
 func (l *Tracker) CheckNotStarted() error {
 	switch current := l.State(); {
 	case current.WasStopCalled():
 		return ownership.ErrStopped
 	case current != StateNew:
-		return tablehost.ErrStarted
+		return attach.ErrStarted
 	}
 	return nil
 }

@@ -13,10 +13,10 @@ import (
 
 	"github.com/skshohagmiah/clusterkit/hooks/ownership"
 	ckhttp "github.com/skshohagmiah/clusterkit/http"
+	"github.com/skshohagmiah/clusterkit/internal/attach"
 	"github.com/skshohagmiah/clusterkit/internal/config"
 	"github.com/skshohagmiah/clusterkit/internal/node/membership"
 	"github.com/skshohagmiah/clusterkit/internal/status/health"
-	"github.com/skshohagmiah/clusterkit/internal/tablehost"
 	"github.com/skshohagmiah/clusterkit/internal/topology"
 	"github.com/skshohagmiah/clusterkit/internal/transport/mesh"
 	"github.com/skshohagmiah/clusterkit/internal/util/wakeup"
@@ -30,7 +30,7 @@ type Readiness struct {
 	Lifetime  context.Context // canceled when the node terminates
 	Tracker   *Tracker
 	Ownership *ownership.Manager
-	Tables    func() tablehost.Service // returns nil without tables
+	Tables    func() attach.Tables // returns nil without tables
 	// Peers returns nil until the node has found its cluster. The node sets Log and Identity before that ends.
 	Peers    func() *mesh.Directory
 	Log      *Log

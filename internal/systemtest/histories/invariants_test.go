@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"github.com/skshohagmiah/clusterkit"
-	"github.com/skshohagmiah/clusterkit/internal/tablehost"
+	"github.com/skshohagmiah/clusterkit/internal/attach"
 	"github.com/skshohagmiah/clusterkit/internal/testutil/topologytest"
 	"github.com/skshohagmiah/clusterkit/internal/topology"
 	"github.com/skshohagmiah/clusterkit/raftstore/fsm"
@@ -40,7 +40,7 @@ func (w *world) recordViolation(err error) {
 func (w *world) checkTopologies(kit *clusterkit.ClusterKit) {
 	last := &topology.Topology{}
 	for kit.WaitVersion(context.Background(), last.Version+1) == nil {
-		current := tablehost.Of(kit).Topology()
+		current := attach.Of(kit).Topology()
 		w.traceVersion(kit.GetMyNodeID(), last, current)
 		if err := fsm.Check(current); err != nil {
 			w.recordViolation(fmt.Errorf("%s at version %d: %w", kit.GetMyNodeID(), current.Version, err))

@@ -18,7 +18,7 @@ import (
 
 	"github.com/skshohagmiah/clusterkit"
 	"github.com/skshohagmiah/clusterkit/clustertest"
-	"github.com/skshohagmiah/clusterkit/internal/tablehost"
+	"github.com/skshohagmiah/clusterkit/internal/attach"
 	"github.com/skshohagmiah/clusterkit/internal/testutil/bubble"
 	"github.com/skshohagmiah/clusterkit/internal/testutil/simnet"
 	"github.com/skshohagmiah/clusterkit/internal/topology"
@@ -179,7 +179,7 @@ func (w *world) start(nodes ...int) {
 	defer w.mu.Unlock()
 	for _, i := range nodes {
 		kit := w.cluster.Node(i)
-		incarnation := tablehost.Of(kit).Incarnation()
+		incarnation := attach.Of(kit).Incarnation()
 		w.incarnations[i] = incarnation
 		w.background.Go(func() {
 			if w.skipChecks == nil || !w.skipChecks(i) {
@@ -258,7 +258,7 @@ func (w *world) runningNode(i int) (*store, *clusterkit.ClusterKit) {
 func (w *world) anyNode() int { return w.cluster.Running()[0] }
 
 // topology returns the latest topology that node i has applied.
-func (w *world) topology(i int) *topology.Topology { return tablehost.Of(w.cluster.Node(i)).Topology() }
+func (w *world) topology(i int) *topology.Topology { return attach.Of(w.cluster.Node(i)).Topology() }
 
 // await polls until cond holds for the topology of every running node. It fails the test after the timeout.
 func (w *world) await(timeout time.Duration, description string, cond func(*topology.Topology) bool) {
@@ -340,7 +340,7 @@ func (w *world) settled(t *topology.Topology) bool {
 // allServed reports whether every partition has a running primary that considers itself the primary.
 func (w *world) allServed(t *topology.Topology) bool {
 	for _, p := range t.Partitions {
-		if _, kit := w.runningNode(nodeNumber(p.Primary)); kit == nil || !tablehost.Of(kit).IsPrimary(p) {
+		if _, kit := w.runningNode(nodeNumber(p.Primary)); kit == nil || !attach.Of(kit).IsPrimary(p) {
 			return false
 		}
 	}

@@ -14,7 +14,7 @@ import (
 	"time"
 
 	"github.com/skshohagmiah/clusterkit"
-	"github.com/skshohagmiah/clusterkit/internal/tablehost"
+	"github.com/skshohagmiah/clusterkit/internal/attach"
 )
 
 // This file has the actions from which events are made. Each keeps the ledger and the load up to date.
@@ -246,7 +246,7 @@ func (w *world) pass(d time.Duration) {
 	defer w.copies.areSlow.Store(w.copies.areSlow.Swap(false)) // No copy is slow compared with hours.
 	for range steps {
 		for _, i := range w.cluster.Running() {
-			tablehost.Of(w.cluster.Node(i)).AdvancePlanner(d / steps)
+			attach.Of(w.cluster.Node(i)).AdvancePlanner(d / steps)
 		}
 		time.Sleep(stepPause)
 	}

@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"github.com/skshohagmiah/clusterkit"
-	"github.com/skshohagmiah/clusterkit/internal/tablehost"
+	"github.com/skshohagmiah/clusterkit/internal/attach"
 )
 
 // deployments are planned changes that an orchestrator makes. It knows only GET /ready and Shutdown.
@@ -282,7 +282,7 @@ func canary(r release) func(*world) {
 	return func(w *world) {
 		node := w.anyNode()
 		declarations := func() string {
-			n := tablehost.Of(w.cluster.Node(node)).Topology().Node(nodeID(node))
+			n := attach.Of(w.cluster.Node(node)).Topology().Node(nodeID(node))
 			return fmt.Sprint(n.Tables, n.Workloads)
 		}
 		before := declarations()

@@ -12,7 +12,7 @@ import (
 
 	"github.com/skshohagmiah/clusterkit"
 	"github.com/skshohagmiah/clusterkit/http/httpjson"
-	"github.com/skshohagmiah/clusterkit/internal/tablehost"
+	"github.com/skshohagmiah/clusterkit/internal/attach"
 	"github.com/skshohagmiah/clusterkit/internal/util/wakeup"
 	"github.com/skshohagmiah/clusterkit/topology"
 )
@@ -168,7 +168,7 @@ func (w *world) expectBalanceByLoad(hot []int) {
 
 // followsLoad reports whether the planner has stopped evening out the counts.
 func (w *world) followsLoad() bool {
-	return tablehost.Of(w.cluster.Node(w.anyNode())).Topology().PrimariesFollowLoad
+	return attach.Of(w.cluster.Node(w.anyNode())).Topology().PrimariesFollowLoad
 }
 
 // primaryCounts returns the number of primary roles of each running node.

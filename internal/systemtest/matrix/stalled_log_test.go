@@ -6,7 +6,7 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/skshohagmiah/clusterkit/internal/tablehost"
+	"github.com/skshohagmiah/clusterkit/internal/attach"
 )
 
 // stalledLogs are events in which nothing reads the logs of the nodes, as when a log driver blocks.
@@ -28,7 +28,7 @@ func unread(play func(*world)) func(*world) {
 		// goroutine waits, so the test logs that record itself.
 		for _, i := range w.cluster.Running() {
 			began := time.Now()
-			tablehost.Of(w.cluster.Node(i)).Logger().Info("the log stalls", "at", w.now().String())
+			attach.Of(w.cluster.Node(i)).Logger().Info("the log stalls", "at", w.now().String())
 			w.expect(time.Since(began) <= 10*time.Millisecond, "a caller waits at most 10 ms for the log")
 		}
 		stall.hasRecords.Store(false)

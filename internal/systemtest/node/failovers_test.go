@@ -82,7 +82,7 @@ func (c *failoverCluster) kill(n *Node) {
 	c.forget(n)
 	// Cluster.Kill would wait for the goroutines of the node, and the tests measure that time.
 	c.network.Host(c.ip(n)).Crash()
-	n.TableHost().Abort(clusterkit.ErrStopped)
+	n.Host().Abort(clusterkit.ErrStopped)
 	c.t.Cleanup(func() { c.Kill(c.number(n)) })
 }
 

@@ -86,7 +86,7 @@ func TestWaitReady_ReturnsWhyNodeStopped(t *testing.T) {
 		want error
 	}{
 		{"Stop", func(n *Node) { _ = n.Stop() }, clusterkit.ErrStopped},
-		{"fatal error", func(n *Node) { n.TableHost().Abort(errDisk) }, errDisk},
+		{"fatal error", func(n *Node) { n.Host().Abort(errDisk) }, errDisk},
 	} {
 		t.Run(tc.name, func(t *testing.T) {
 			run(t, func(t *testing.T, c *cluster) {

@@ -9,7 +9,7 @@ import (
 
 	"github.com/skshohagmiah/clusterkit"
 	"github.com/skshohagmiah/clusterkit/hooks"
-	"github.com/skshohagmiah/clusterkit/internal/tablehost"
+	"github.com/skshohagmiah/clusterkit/internal/attach"
 	"github.com/skshohagmiah/clusterkit/internal/topology"
 	"github.com/skshohagmiah/clusterkit/internal/util/wakeup"
 	"github.com/skshohagmiah/clusterkit/raftstore/fsm"
@@ -17,7 +17,7 @@ import (
 
 // fakeTables is a Service without data.
 type fakeTables struct {
-	tablehost.Service
+	attach.Tables
 	// While copying or writing is set, a learner or a revoked primary is not done.
 	copying, writing atomic.Bool
 	// takeover returns how long WaitServing blocks for a partition. It may be nil.
@@ -26,7 +26,7 @@ type fakeTables struct {
 	copies, drains atomic.Int64
 }
 
-func (f *fakeTables) Open(tablehost.Config) (tablehost.Replicas, error) { return f, nil }
+func (f *fakeTables) Open(attach.TablesConfig) (attach.Replicas, error) { return f, nil }
 func (f *fakeTables) AwaitOpen(context.Context) bool                    { return true }
 func (f *fakeTables) Declarations() []fsm.TableDeclaration              { return nil }
 func (f *fakeTables) AdjustForTests(func() time.Duration, uint64)       {}
@@ -63,7 +63,7 @@ func (f *fakeTables) Drain(context.Context, int, uint64) error {
 
 func attachTables(t *testing.T, n *Node, tables *fakeTables) {
 	t.Helper()
-	if _, err := n.TableHost().Attach(func(tablehost.Host) tablehost.Service { return tables }); err != nil {
+	if _, err := n.Host().AttachTables(func(attach.Host) attach.Tables { return tables }); err != nil {
 		t.Fatal(err)
 	}
 }

@@ -15,7 +15,7 @@ import (
 
 	"github.com/skshohagmiah/clusterkit"
 	"github.com/skshohagmiah/clusterkit/clustertest"
-	"github.com/skshohagmiah/clusterkit/internal/tablehost"
+	"github.com/skshohagmiah/clusterkit/internal/attach"
 	"github.com/skshohagmiah/clusterkit/internal/testutil/bubble"
 	"github.com/skshohagmiah/clusterkit/internal/topology"
 	"github.com/skshohagmiah/clusterkit/store"
@@ -167,7 +167,7 @@ func (l logWriter) Write(line []byte) (int, error) {
 func (w *world) topology() *topology.Topology {
 	var known []*topology.Topology
 	for i := range w.Len() {
-		known = append(known, tablehost.Of(w.Node(i)).Topology())
+		known = append(known, attach.Of(w.Node(i)).Topology())
 	}
 	w.mu.Lock()
 	defer w.mu.Unlock()

@@ -18,7 +18,7 @@ import (
 	"fmt"
 	"time"
 
-	"github.com/skshohagmiah/clusterkit/internal/tablehost"
+	"github.com/skshohagmiah/clusterkit/internal/attach"
 	"github.com/skshohagmiah/clusterkit/internal/topology"
 	"github.com/skshohagmiah/clusterkit/replica/internal/router"
 	"github.com/skshohagmiah/clusterkit/replica/internal/tableerr"
@@ -40,8 +40,8 @@ const (
 
 // Host is what a Manager needs from its node.
 type Host interface {
-	tablehost.View
-	tablehost.Control
+	attach.View
+	attach.Control
 }
 
 // Machines is what a Manager needs from machine.Manager, which describes the methods.

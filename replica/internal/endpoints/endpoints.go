@@ -4,7 +4,7 @@
 // permission and the rule that [Register] has given that endpoint. This package then decodes the body, and calls
 // [Tables].DropTable. testdata/open_reads.txt shows who may call each endpoint.
 //
-// A node without tables serves tablehost.WithoutTables instead, so a new endpoint needs a line there too.
+// A node without tables serves attach.WithoutTables instead, so a new endpoint needs a line there too.
 package endpoints
 
 import (

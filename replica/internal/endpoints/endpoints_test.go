@@ -17,10 +17,10 @@ import (
 
 	ckhttp "github.com/skshohagmiah/clusterkit/http"
 	"github.com/skshohagmiah/clusterkit/http/httpjson"
+	"github.com/skshohagmiah/clusterkit/internal/attach"
 	"github.com/skshohagmiah/clusterkit/internal/auth/access"
 	"github.com/skshohagmiah/clusterkit/internal/status/failover"
 	"github.com/skshohagmiah/clusterkit/internal/status/health"
-	"github.com/skshohagmiah/clusterkit/internal/tablehost"
 	"github.com/skshohagmiah/clusterkit/internal/topology"
 	"github.com/skshohagmiah/clusterkit/raftstore/fsm"
 	"github.com/skshohagmiah/clusterkit/replica/tableapi"
@@ -351,7 +351,7 @@ func FuzzOperations(f *testing.F) {
 }
 
 // viewOfTables is what node "a" sees of a cluster whose tables are on node "b".
-type viewOfTables struct{ tablehost.View }
+type viewOfTables struct{ attach.View }
 
 func (viewOfTables) ID() string { return "a" }
 
@@ -362,7 +362,7 @@ func (viewOfTables) Topology() *topology.Topology {
 func TestWithoutTables_RefusesABackupThatWouldOmitThem(t *testing.T) {
 	t.Parallel()
 	h := ckhttp.New(ckhttp.Config{Names: []string{"example.com"}, Node: fakeNode{}, Access: anyone})
-	h.Extend(tablehost.WithoutTables(h, viewOfTables{}))
+	h.Extend(attach.WithoutTables(h, viewOfTables{}))
 	wantError(t, "export", do(h, http.MethodPost, "/backup/export", "{}"), http.StatusNotFound, "no_tables")
 }
 
@@ -374,7 +374,7 @@ func (nodeWithoutQuorum) Lease() ckhttp.Lease { return ckhttp.Lease{} }
 func TestExport_BeginsOnlyWithAQuorum(t *testing.T) {
 	t.Parallel()
 	h := ckhttp.New(ckhttp.Config{Names: []string{"example.com"}, Node: nodeWithoutQuorum{}, Access: anyone})
-	h.Extend(tablehost.WithoutTables(h, viewOfTables{}))
+	h.Extend(attach.WithoutTables(h, viewOfTables{}))
 	wantError(t, "without tables", do(h, "POST", "/backup/export", "{}"), http.StatusServiceUnavailable, "no_leader")
 	Register(h, &fakeTables{})
 	wantError(t, "with tables", do(h, "POST", "/backup/export", "{}"), http.StatusServiceUnavailable, "no_leader")

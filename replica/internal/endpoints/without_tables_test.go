@@ -35,7 +35,7 @@ func TestWithoutTables_ReservesEveryEndpointAndNamesAnotherNode(t *testing.T) {
 		web, worker := newMixedCluster(t)
 		requests := listRequests(t, worker.Handler())
 		if got := listRequests(t, web.Handler()); !slices.Equal(got, requests) {
-			t.Fatalf("tablehost.WithoutTables differs from Register:\n%q\n%q", got, requests)
+			t.Fatalf("attach.WithoutTables differs from Register:\n%q\n%q", got, requests)
 		}
 		advice := "node-0 has no tables: ask a node that has them, such as node-1 at " +
 			web.Snapshot().Node("node-1").IP

@@ -14,8 +14,8 @@ import (
 
 	"golang.org/x/sync/semaphore"
 
+	"github.com/skshohagmiah/clusterkit/internal/attach"
 	"github.com/skshohagmiah/clusterkit/internal/auth/access"
-	"github.com/skshohagmiah/clusterkit/internal/tablehost"
 	"github.com/skshohagmiah/clusterkit/internal/topology"
 	"github.com/skshohagmiah/clusterkit/internal/util/wakeup"
 	"github.com/skshohagmiah/clusterkit/replica/internal/format"
@@ -42,8 +42,8 @@ func Dir(dataDir string) string { return filepath.Join(dataDir, "machines") }
 
 // Config holds the dependencies of a Manager. All fields are required, but Declared may be empty.
 type Config struct {
-	Host    tablehost.Host
-	Options tablehost.Config
+	Host    attach.Host
+	Options attach.TablesConfig
 	Router  *router.Router
 	// Declared has the program's machines by name. The manager keeps the map.
 	Declared map[string]*Declaration
@@ -55,7 +55,7 @@ type Config struct {
 // It implements server.Machines. Its methods may be called concurrently.
 type Manager struct {
 	config  Config
-	host    tablehost.Host
+	host    attach.Host
 	logger  *slog.Logger
 	started time.Time
 	// server is set before Run, and so before the first replica exists.

@@ -34,7 +34,7 @@ func (m *Manager) Operate(ctx context.Context, operation tableapi.MachineOperati
 	}
 }
 
-// CheckPromotion implements tablehost.Service.
+// CheckPromotion implements attach.Tables.
 func (m *Manager) CheckPromotion(ctx context.Context, p *topology.Partition) error {
 	if p.Replica(p.Primary).HasBadData() {
 		return nil

@@ -5,7 +5,7 @@ import (
 	"errors"
 	"net"
 
-	"github.com/skshohagmiah/clusterkit/internal/tablehost"
+	"github.com/skshohagmiah/clusterkit/internal/attach"
 	"github.com/skshohagmiah/clusterkit/internal/topology"
 	"github.com/skshohagmiah/clusterkit/internal/transport/jsonstream"
 )
@@ -131,7 +131,7 @@ func (m *Manager) Serve(conn net.Conn) {
 	defer stream.Close()
 	var request peerRequest
 	if stream.Receive(&request) == nil {
-		m.serve(ctx, stream, conn.(tablehost.Stream).NodeID(), request)
+		m.serve(ctx, stream, conn.(attach.Stream).NodeID(), request)
 	}
 }
 

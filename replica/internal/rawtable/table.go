@@ -7,7 +7,7 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/skshohagmiah/clusterkit/internal/tablehost"
+	"github.com/skshohagmiah/clusterkit/internal/attach"
 	"github.com/skshohagmiah/clusterkit/replica/internal/protocol"
 	"github.com/skshohagmiah/clusterkit/replica/internal/router"
 	"github.com/skshohagmiah/clusterkit/replica/internal/tableerr"
@@ -74,7 +74,7 @@ func (t *Table) Partition(key string) (int, error) {
 	}
 	routes := t.router.Cluster().Routes()
 	if routes == nil {
-		return 0, tablehost.ErrNotReady
+		return 0, attach.ErrNotReady
 	}
 	return routes.Locate(key), nil
 }

@@ -26,7 +26,7 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/skshohagmiah/clusterkit/internal/tablehost"
+	"github.com/skshohagmiah/clusterkit/internal/attach"
 	"github.com/skshohagmiah/clusterkit/replica/internal/protocol"
 	"github.com/skshohagmiah/clusterkit/replica/internal/router"
 )
@@ -37,14 +37,14 @@ type Func func(ctx context.Context, key string, record *protocol.Record) (again 
 
 // Host is what a Runner needs from its node.
 type Host interface {
-	tablehost.View
-	tablehost.Leases
+	attach.View
+	attach.Leases
 }
 
 // Runner runs the reconcilers of one node.
 type Runner struct {
 	host        Host
-	options     tablehost.Config
+	options     attach.TablesConfig
 	router      *router.Router
 	reconcilers []*reconciler
 	// isolatedCallRunning is set while any reconciler calls its function for a suspect.
@@ -54,7 +54,7 @@ type Runner struct {
 // NewRunner returns a runner for the functions, which are indexed by table. The node must serve the
 // protocol.SuspectTable of each. queueLimit is MaxQueuedKeys, except in tests.
 func NewRunner(
-	host Host, options tablehost.Config, r *router.Router, functions map[string]Func, queueLimit int,
+	host Host, options attach.TablesConfig, r *router.Router, functions map[string]Func, queueLimit int,
 ) *Runner {
 	runner := &Runner{host: host, options: options, router: r}
 	for table, call := range functions {

@@ -6,7 +6,7 @@ import (
 	"fmt"
 
 	"github.com/skshohagmiah/clusterkit/client"
-	"github.com/skshohagmiah/clusterkit/internal/tablehost"
+	"github.com/skshohagmiah/clusterkit/internal/attach"
 	"github.com/skshohagmiah/clusterkit/internal/topology"
 	"github.com/skshohagmiah/clusterkit/internal/util/tasks"
 	"github.com/skshohagmiah/clusterkit/replica/internal/protocol"
@@ -49,8 +49,8 @@ type Routes interface {
 
 // NodeConfig returns the configuration for the router of a node, with new Tasks. The node must wrap the Transport
 // to serve its own requests.
-func NodeConfig(node tablehost.Host) Config {
-	view, group := nodeCluster{node}, tasks.NewGroup(tablehost.ErrStopped)
+func NodeConfig(node attach.Host) Config {
+	view, group := nodeCluster{node}, tasks.NewGroup(attach.ErrStopped)
 	transport := newPoolTransport(view, node.Peers(), group)
 	transport.separateClients = true
 	return Config{Cluster: view, Transport: transport, Tasks: group, LocalNode: node.ID()}
@@ -64,7 +64,7 @@ func ClientConfig(c *client.Client) Config {
 }
 
 // nodeCluster is the cluster as one of its nodes sees it.
-type nodeCluster struct{ node tablehost.View }
+type nodeCluster struct{ node attach.View }
 
 func (c nodeCluster) Routes() Routes {
 	if t := c.node.Topology(); t.Bootstrapped() {

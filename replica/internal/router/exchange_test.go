@@ -10,7 +10,7 @@ import (
 	"time"
 
 	"github.com/skshohagmiah/clusterkit/client"
-	"github.com/skshohagmiah/clusterkit/internal/tablehost"
+	"github.com/skshohagmiah/clusterkit/internal/attach"
 	"github.com/skshohagmiah/clusterkit/internal/testutil/bubble"
 	"github.com/skshohagmiah/clusterkit/internal/transport/pool"
 	"github.com/skshohagmiah/clusterkit/internal/transport/rpc"
@@ -125,7 +125,7 @@ func TestRouter_RetriesEachPeriodOfRefusals(t *testing.T) {
 
 // dialingHost is a node that can only dial.
 type dialingHost struct {
-	tablehost.Host
+	attach.Host
 	peers *pool.Pool
 }
 

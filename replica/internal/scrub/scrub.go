@@ -21,7 +21,7 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/skshohagmiah/clusterkit/internal/tablehost"
+	"github.com/skshohagmiah/clusterkit/internal/attach"
 	"github.com/skshohagmiah/clusterkit/internal/topology"
 	"github.com/skshohagmiah/clusterkit/internal/util/fsutil"
 	"github.com/skshohagmiah/clusterkit/internal/util/tasks"
@@ -40,7 +40,7 @@ const (
 
 // Config holds the parameters of a Scrubber.
 type Config struct {
-	Host   tablehost.Host
+	Host   attach.Host
 	Server *server.Server
 	// Tasks limits the lifetime of all work.
 	Tasks  *tasks.Group

@@ -7,7 +7,7 @@ import (
 	"net"
 	"time"
 
-	"github.com/skshohagmiah/clusterkit/internal/tablehost"
+	"github.com/skshohagmiah/clusterkit/internal/attach"
 	"github.com/skshohagmiah/clusterkit/internal/transport/jsonstream"
 	"github.com/skshohagmiah/clusterkit/replica/internal/scrub/schedule"
 )
@@ -72,7 +72,7 @@ func (s *Scrubber) dial(ctx context.Context, node string) (net.Conn, error) {
 	}
 	client, server := net.Pipe()
 	if !s.config.Tasks.Go(func() { s.Serve(server) }) {
-		return nil, tablehost.ErrStopped
+		return nil, attach.ErrStopped
 	}
 	return client, nil
 }

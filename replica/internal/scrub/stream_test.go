@@ -5,7 +5,7 @@ import (
 	"net"
 	"testing"
 
-	"github.com/skshohagmiah/clusterkit/internal/tablehost"
+	"github.com/skshohagmiah/clusterkit/internal/attach"
 	"github.com/skshohagmiah/clusterkit/internal/topology"
 	"github.com/skshohagmiah/clusterkit/internal/transport/jsonstream"
 	"github.com/skshohagmiah/clusterkit/replica/internal/scrub/schedule"
@@ -13,7 +13,7 @@ import (
 
 // scriptedHost knows one partition. Its peers send response, and close the stream.
 type scriptedHost struct {
-	tablehost.Host
+	attach.Host
 	response string
 }
 

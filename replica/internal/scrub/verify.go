@@ -10,7 +10,7 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/skshohagmiah/clusterkit/internal/tablehost"
+	"github.com/skshohagmiah/clusterkit/internal/attach"
 	"github.com/skshohagmiah/clusterkit/internal/topology"
 	"github.com/skshohagmiah/clusterkit/internal/util/wakeup"
 	"github.com/skshohagmiah/clusterkit/replica/internal/scrub/schedule"
@@ -42,11 +42,11 @@ type verification struct {
 }
 
 // Verify checks all replicas of the cluster. It calls progress on the caller's goroutine, at the start and then once
-// per second. The error is that of ctx, tablehost.ErrNotReady or tablehost.ErrStopped.
+// per second. The error is that of ctx, attach.ErrNotReady or attach.ErrStopped.
 func (s *Scrubber) Verify(ctx context.Context, progress func(tableapi.VerifyReport)) (tableapi.VerifyReport, error) {
 	t := s.config.Host.Topology()
 	if !t.Bootstrapped() {
-		return tableapi.VerifyReport{}, tablehost.ErrNotReady
+		return tableapi.VerifyReport{}, attach.ErrNotReady
 	}
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
@@ -59,11 +59,11 @@ func (s *Scrubber) Verify(ctx context.Context, progress func(tableapi.VerifyRepo
 		v.run(ctx, min(len(t.Nodes)+1, maxWorkers))
 	})
 	if !started {
-		return tableapi.VerifyReport{}, tablehost.ErrStopped
+		return tableapi.VerifyReport{}, attach.ErrStopped
 	}
 	v.reportUntil(done, progress)
 	if s.config.Tasks.Err() != nil {
-		return tableapi.VerifyReport{}, tablehost.ErrStopped
+		return tableapi.VerifyReport{}, attach.ErrStopped
 	}
 	if ctx.Err() != nil {
 		return tableapi.VerifyReport{}, ctx.Err()

@@ -30,7 +30,7 @@ func (s *Server) hasLease(partition int, epoch uint64) bool {
 		s.config.Host.IsPrimary(t.Partitions[partition])
 }
 
-// Position implements tablehost.Replicas.
+// Position implements attach.Replicas.
 func (s *Server) Position(
 	ctx context.Context, partition int, version uint64,
 ) (last, committed topology.Position, err error) {
@@ -102,7 +102,7 @@ func (s *Server) tablesEnabled() bool {
 	return s.config.Host.Topology().NodeWithoutTables() == nil
 }
 
-// Drain implements tablehost.Replicas.
+// Drain implements attach.Replicas.
 func (s *Server) Drain(ctx context.Context, partition int, version uint64) error {
 	if !s.tablesEnabled() {
 		return nil
@@ -119,7 +119,7 @@ func (s *Server) Drain(ctx context.Context, partition int, version uint64) error
 	return nil
 }
 
-// WaitServing implements tablehost.Replicas.
+// WaitServing implements attach.Replicas.
 func (s *Server) WaitServing(ctx context.Context, partition int, version uint64) error {
 	if !s.tablesEnabled() {
 		return nil

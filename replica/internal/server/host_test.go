@@ -11,7 +11,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/skshohagmiah/clusterkit/internal/tablehost"
+	"github.com/skshohagmiah/clusterkit/internal/attach"
 	"github.com/skshohagmiah/clusterkit/internal/testutil/bubble"
 	"github.com/skshohagmiah/clusterkit/internal/testutil/simnet"
 	"github.com/skshohagmiah/clusterkit/internal/topology"
@@ -82,7 +82,7 @@ func becomes(condition func() bool) bool {
 
 // fakeHost is one process with a Server. A call of a method that the server should not need panics.
 type fakeHost struct {
-	tablehost.Host
+	attach.Host
 	*fixture
 	id          string
 	incarnation uint64
@@ -101,7 +101,7 @@ func (f *fixture) open(id string) (h *fakeHost, err error) {
 	h = &fakeHost{fixture: f, id: id, incarnation: f.starts, sockets: f.network.Host(id)}
 	h.server, err = Open(Config{
 		Host:          h,
-		Options:       tablehost.Config{DataDir: filepath.Join(f.dir, id), Logger: slog.New(slog.DiscardHandler)},
+		Options:       attach.TablesConfig{DataDir: filepath.Join(f.dir, id), Logger: slog.New(slog.DiscardHandler)},
 		Storage:       storage.Config{CacheBytes: 1 << 20, MemoryBytes: 16 << 20, ReserveBytes: -1},
 		LogBytes:      32 << 20,
 		RetainBytes:   1 << 20,
@@ -169,7 +169,7 @@ func (h *fakeHost) WaitVersion(ctx context.Context, version uint64) error {
 	return nil
 }
 
-// ReportDamage implements tablehost.Host.
+// ReportDamage implements attach.Host.
 func (h *fakeHost) ReportDamage(_ context.Context, damaged, _ map[int]bool) error {
 	return h.apply(fsm.ReportDamage{Node: h.ID(), Incarnation: h.Incarnation(), Damaged: damaged})
 }
@@ -246,7 +246,7 @@ func (f *fixture) setRequest(value string) protocol.Request {
 	}}
 }
 
-// Operate implements tablehost.Host.
+// Operate implements attach.Host.
 func (h *fakeHost) Operate(_ context.Context, commands ...fsm.Command) error {
 	for _, command := range commands {
 		if _, evicts := command.(fsm.MarkLagging); evicts {

@@ -6,7 +6,7 @@ import (
 	"net"
 	"time"
 
-	"github.com/skshohagmiah/clusterkit/internal/tablehost"
+	"github.com/skshohagmiah/clusterkit/internal/attach"
 	"github.com/skshohagmiah/clusterkit/internal/transport/rpc"
 	"github.com/skshohagmiah/clusterkit/internal/util/wakeup"
 	"github.com/skshohagmiah/clusterkit/internal/version"
@@ -125,18 +125,18 @@ func (s *Server) logConnectionError(message, node string, err error) {
 }
 
 // accept handles each stream of a listener on its own goroutine.
-func (s *Server) accept(listener net.Listener, handle func(tablehost.Stream)) {
+func (s *Server) accept(listener net.Listener, handle func(attach.Stream)) {
 	for {
 		conn, err := listener.Accept()
 		if err != nil {
 			return // Accept fails only after the listener or the node has stopped.
 		}
-		s.tasks.Go(func() { handle(conn.(tablehost.Stream)) })
+		s.tasks.Go(func() { handle(conn.(attach.Stream)) })
 	}
 }
 
 // receivePackets passes a node's packets to the engine. The stream replaces an earlier one from that node.
-func (s *Server) receivePackets(stream tablehost.Stream) {
+func (s *Server) receivePackets(stream attach.Stream) {
 	node := stream.NodeID()
 	ctx, cancel := context.WithCancel(s.ctx)
 	defer cancel()

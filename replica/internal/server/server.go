@@ -22,7 +22,7 @@
 //
 // # The node
 //
-// The server reaches its node only through tablehost.Host, and implements tablehost.Replicas for it. Invariants:
+// The server reaches its node only through attach.Host, and implements attach.Replicas for it. Invariants:
 //
 //   - The engine sees no topology until the cluster has registered this process. Earlier ones have the roles of
 //     an earlier process.
@@ -54,7 +54,7 @@ import (
 
 	"github.com/puzpuzpuz/xsync/v4"
 
-	"github.com/skshohagmiah/clusterkit/internal/tablehost"
+	"github.com/skshohagmiah/clusterkit/internal/attach"
 	"github.com/skshohagmiah/clusterkit/internal/topology"
 	"github.com/skshohagmiah/clusterkit/internal/util/wakeup"
 	"github.com/skshohagmiah/clusterkit/raftstore/fsm"
@@ -86,8 +86,8 @@ type Log interface {
 // Config holds the parameters of a Server.
 type Config struct {
 	// Host is the node that the server belongs to, and Options are its options.
-	Host    tablehost.Host
-	Options tablehost.Config
+	Host    attach.Host
+	Options attach.TablesConfig
 	// Storage configures pebble. Open sets its Dir, SealPath, Volatile and Logger.
 	Storage storage.Config
 	// LogBytes is the size of a new log.

@@ -7,7 +7,7 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/skshohagmiah/clusterkit/internal/tablehost"
+	"github.com/skshohagmiah/clusterkit/internal/attach"
 	"github.com/skshohagmiah/clusterkit/internal/topology"
 	"github.com/skshohagmiah/clusterkit/raftstore/fsm"
 	"github.com/skshohagmiah/clusterkit/replica/internal/machine"
@@ -38,7 +38,7 @@ type declaredTable struct {
 }
 
 var errDeclaredLate = fmt.Errorf("%w: declare tables, state machines, methods, queries and reconcilers before Start",
-	tablehost.ErrStarted)
+	attach.ErrStarted)
 
 // declare calls add, which changes the declarations, unless the node has started. It returns the error of
 // add, which also makes Start fail.
@@ -104,7 +104,7 @@ func (s *Service) DeclareReconciler(table string, call reconcile.Func) error {
 	})
 }
 
-// Declarations implements tablehost.Service.
+// Declarations implements attach.Tables.
 func (s *Service) Declarations() []fsm.TableDeclaration {
 	formats := s.limitedFormats()
 	var declarations []fsm.TableDeclaration

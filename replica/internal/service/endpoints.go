@@ -9,8 +9,8 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 
+	"github.com/skshohagmiah/clusterkit/internal/attach"
 	"github.com/skshohagmiah/clusterkit/internal/outcome"
-	"github.com/skshohagmiah/clusterkit/internal/tablehost"
 	"github.com/skshohagmiah/clusterkit/replica/internal/engine"
 	"github.com/skshohagmiah/clusterkit/replica/internal/kv"
 	"github.com/skshohagmiah/clusterkit/replica/internal/policy"
@@ -79,7 +79,7 @@ func (s *Service) awaitCatalogOnAllNodes(ctx context.Context) error {
 // Verify checks all replicas of the cluster. It calls progress on the caller's goroutine.
 func (s *Service) Verify(ctx context.Context, progress func(tableapi.VerifyReport)) (tableapi.VerifyReport, error) {
 	if !s.running.Load() {
-		return tableapi.VerifyReport{}, tablehost.ErrNotReady
+		return tableapi.VerifyReport{}, attach.ErrNotReady
 	}
 	return s.scrubber.Verify(ctx, progress)
 }
@@ -92,7 +92,7 @@ func (s *Service) OperateMachine(ctx context.Context, operation tableapi.Machine
 	return s.machines.Operate(ctx, operation)
 }
 
-// Collect implements tablehost.Service.
+// Collect implements attach.Tables.
 func (s *Service) Collect(out chan<- prometheus.Metric) {
 	if !s.running.Load() || s.tasks.Err() != nil {
 		return
@@ -104,7 +104,7 @@ func (s *Service) Collect(out chan<- prometheus.Metric) {
 // CountKeys returns the number of keys of a table in each local replica, by partition index.
 func (s *Service) CountKeys(ctx context.Context, table string) (map[int]int, error) {
 	if !s.running.Load() {
-		return nil, tablehost.ErrNotReady
+		return nil, attach.ErrNotReady
 	}
 	if err := policy.Authorize(ctx, protocol.OpScan, protocol.Key{Table: table}); err != nil {
 		return nil, err

@@ -10,8 +10,8 @@ import (
 	"go.opentelemetry.io/otel/trace"
 
 	"github.com/skshohagmiah/clusterkit"
+	"github.com/skshohagmiah/clusterkit/internal/attach"
 	"github.com/skshohagmiah/clusterkit/internal/codec"
-	"github.com/skshohagmiah/clusterkit/internal/tablehost"
 	"github.com/skshohagmiah/clusterkit/internal/testutil/simnet"
 	"github.com/skshohagmiah/clusterkit/internal/topology"
 	"github.com/skshohagmiah/clusterkit/replica/internal/protocol"
@@ -30,7 +30,7 @@ func startLoneNode(tb testing.TB) (*Service, *rawtable.Table) {
 	if err != nil {
 		tb.Fatal(err)
 	}
-	s, attachErr := Attach(tablehost.Of(node))
+	s, attachErr := Attach(attach.Of(node))
 	format, err := codec.For[[]byte](nil)
 	if err := errors.Join(attachErr, err); err != nil {
 		tb.Fatal(err)

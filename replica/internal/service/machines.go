@@ -11,7 +11,7 @@ import (
 
 	"github.com/cespare/xxhash/v2"
 
-	"github.com/skshohagmiah/clusterkit/internal/tablehost"
+	"github.com/skshohagmiah/clusterkit/internal/attach"
 	"github.com/skshohagmiah/clusterkit/internal/topology"
 	"github.com/skshohagmiah/clusterkit/replica/internal/machine"
 	"github.com/skshohagmiah/clusterkit/replica/internal/protocol"
@@ -29,7 +29,7 @@ var executableBuild = sync.OnceValue(func() uint64 {
 	return rand.Uint64() //#nosec G404 -- it is no secret
 })
 
-func (s *Service) openMachines(nodeOptions tablehost.Config) (err error) {
+func (s *Service) openMachines(nodeOptions attach.TablesConfig) (err error) {
 	declared := make(map[string]*machine.Declaration)
 	for name, table := range s.declared {
 		if table.Machine != nil {
@@ -55,14 +55,14 @@ func (s *Service) Machines() *machine.Manager {
 	return s.machines
 }
 
-// StopMachines implements tablehost.Service.
+// StopMachines implements attach.Tables.
 func (s *Service) StopMachines(ctx context.Context) {
 	if s.running.Load() {
 		s.machines.Stop(ctx)
 	}
 }
 
-// MachineProblems implements tablehost.Service.
+// MachineProblems implements attach.Tables.
 func (s *Service) MachineProblems() []topology.ServiceProblem {
 	if !s.running.Load() {
 		return nil
@@ -70,7 +70,7 @@ func (s *Service) MachineProblems() []topology.ServiceProblem {
 	return s.machines.Problems()
 }
 
-// ReadyObstacle implements tablehost.Service.
+// ReadyObstacle implements attach.Tables.
 func (s *Service) ReadyObstacle() string {
 	switch {
 	case s.running.Load():
@@ -81,7 +81,7 @@ func (s *Service) ReadyObstacle() string {
 	return ""
 }
 
-// SplitObstacle implements tablehost.Service.
+// SplitObstacle implements attach.Tables.
 func (s *Service) SplitObstacle() string {
 	switch {
 	case s.running.Load():
@@ -92,7 +92,7 @@ func (s *Service) SplitObstacle() string {
 	return ""
 }
 
-// CheckPromotion implements tablehost.Service.
+// CheckPromotion implements attach.Tables.
 func (s *Service) CheckPromotion(ctx context.Context, p *topology.Partition) error {
 	if !s.running.Load() {
 		return errNotStarted

@@ -6,7 +6,7 @@ import (
 	"fmt"
 	"time"
 
-	"github.com/skshohagmiah/clusterkit/internal/tablehost"
+	"github.com/skshohagmiah/clusterkit/internal/attach"
 	"github.com/skshohagmiah/clusterkit/internal/topology"
 	"github.com/skshohagmiah/clusterkit/internal/util/wakeup"
 	"github.com/skshohagmiah/clusterkit/replica/internal/server"
@@ -25,7 +25,7 @@ const (
 // cluster has accepted fsm.RebuildTables and the new store is open.
 type tableRebuild struct {
 	// Replicas is valid once opened is closed.
-	tablehost.Replicas
+	attach.Replicas
 	opened chan struct{}
 	damage error
 }
@@ -45,7 +45,7 @@ func (s *Service) replaceDamagedStore(ctx context.Context) error {
 	return nil
 }
 
-// AwaitOpen implements tablehost.Service.
+// AwaitOpen implements attach.Tables.
 func (s *Service) AwaitOpen(ctx context.Context) bool {
 	if s.rebuild == nil {
 		return true
@@ -64,7 +64,7 @@ func (s *Service) awaitRebuildApproval(ctx context.Context) error {
 		"error", s.rebuild.damage, "timeout", rebuildTimeout.String())
 	ctx, cancel := context.WithTimeout(ctx, rebuildTimeout)
 	defer cancel()
-	obstacle := tablehost.ErrNoCluster
+	obstacle := attach.ErrNoCluster
 	for !errors.Is(obstacle, topology.ErrInvalid) && wakeup.Sleep(ctx, rebuildRetryInterval) {
 		err := s.node.RequestRebuild(ctx)
 		if err == nil {

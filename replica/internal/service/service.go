@@ -30,8 +30,8 @@ import (
 	"sync"
 	"sync/atomic"
 
+	"github.com/skshohagmiah/clusterkit/internal/attach"
 	"github.com/skshohagmiah/clusterkit/internal/auth/access"
-	"github.com/skshohagmiah/clusterkit/internal/tablehost"
 	"github.com/skshohagmiah/clusterkit/internal/topology"
 	"github.com/skshohagmiah/clusterkit/internal/util/guard"
 	"github.com/skshohagmiah/clusterkit/internal/util/tasks"
@@ -50,9 +50,9 @@ import (
 	"github.com/skshohagmiah/clusterkit/replica/internal/tablestate"
 )
 
-// Service holds all tables of one node. It is a tablehost.Service. Its methods may be called concurrently.
+// Service holds all tables of one node. It is a attach.Tables. Its methods may be called concurrently.
 type Service struct {
-	node   tablehost.Host
+	node   attach.Host
 	nodeID string
 	// tasks runs all goroutines of the tables, except those that call methods and Reconcile functions.
 	tasks  *tasks.Group
@@ -108,7 +108,7 @@ type Service struct {
 	rebuild         *tableRebuild // nil unless the table store is damaged
 }
 
-func newService(node tablehost.Host) *Service {
+func newService(node attach.Host) *Service {
 	s := &Service{node: node, nodeID: node.ID(), declared: make(map[string]*declaredTable)}
 	s.reconcileFuncs = make(map[string]reconcile.Func)
 	s.reconcileQueueLimit = reconcile.MaxQueuedKeys
@@ -127,8 +127,8 @@ func newService(node tablehost.Host) *Service {
 }
 
 // Attach returns the node's service, and attaches one if necessary. The error is ErrStarted if it is too late.
-func Attach(node tablehost.Node) (*Service, error) {
-	service, err := node.Attach(func(host tablehost.Host) tablehost.Service {
+func Attach(node attach.Node) (*Service, error) {
+	service, err := node.AttachTables(func(host attach.Host) attach.Tables {
 		s := newService(host)
 		endpoints.Register(node.API(), s)
 		return s
@@ -140,8 +140,8 @@ func Attach(node tablehost.Node) (*Service, error) {
 }
 
 // Of returns the node's service, or nil if the node declares no tables.
-func Of(node tablehost.Node) *Service {
-	s, _ := node.Service().(*Service)
+func Of(node attach.Node) *Service {
+	s, _ := node.Tables().(*Service)
 	return s
 }
 
@@ -156,8 +156,8 @@ func (s *Service) Server() *server.Server {
 	return s.server
 }
 
-// Open implements tablehost.Service.
-func (s *Service) Open(nodeOptions tablehost.Config) (tablehost.Replicas, error) {
+// Open implements attach.Tables.
+func (s *Service) Open(nodeOptions attach.TablesConfig) (attach.Replicas, error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.opened = true
@@ -170,7 +170,7 @@ func (s *Service) Open(nodeOptions tablehost.Config) (tablehost.Replicas, error)
 }
 
 // finishOpen marks the service as running, or closes it if opening it has failed with err.
-func (s *Service) finishOpen(err error) (tablehost.Replicas, error) {
+func (s *Service) finishOpen(err error) (attach.Replicas, error) {
 	if err != nil {
 		s.closeListeners()
 		s.tasks.Close()
@@ -180,7 +180,7 @@ func (s *Service) finishOpen(err error) (tablehost.Replicas, error) {
 	return s.server, nil
 }
 
-func (s *Service) open(nodeOptions tablehost.Config) error {
+func (s *Service) open(nodeOptions attach.TablesConfig) error {
 	options, err := s.options.withDefaults(nodeOptions.Volatile)
 	if err := errors.Join(append(s.declarationErrs, err)...); err != nil {
 		return err
@@ -250,7 +250,7 @@ func (s *Service) openServer(open func(server.Config) (*server.Server, error)) (
 	return nil
 }
 
-func (s *Service) newScrubber(options Options, nodeOptions tablehost.Config) *scrub.Scrubber {
+func (s *Service) newScrubber(options Options, nodeOptions attach.TablesConfig) *scrub.Scrubber {
 	config := scrub.Config{
 		Host: s.node, Server: s.server, Tasks: s.tasks, Logger: s.logger,
 		Interval: options.ScrubInterval, BytesPerSecond: options.ScrubBytesPerSecond,
@@ -271,7 +271,7 @@ func (s *Service) closeListeners() {
 	}
 }
 
-// Run implements tablehost.Service.
+// Run implements attach.Tables.
 func (s *Service) Run(ctx context.Context) error {
 	if s.rebuild != nil {
 		if err := s.replaceDamagedStore(ctx); err != nil {

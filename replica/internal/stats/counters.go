@@ -9,7 +9,7 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/skshohagmiah/clusterkit/internal/tablehost"
+	"github.com/skshohagmiah/clusterkit/internal/attach"
 	"github.com/skshohagmiah/clusterkit/internal/topology"
 	"github.com/skshohagmiah/clusterkit/rebalance/load"
 	"github.com/skshohagmiah/clusterkit/replica/internal/protocol"
@@ -143,7 +143,7 @@ func failureOf(status protocol.Status) failure {
 
 // Counters holds the statistics of a node's requests since its start. Its methods may be called concurrently.
 type Counters struct {
-	view tablehost.View
+	view attach.View
 	// self and meter cache view.ID and view.Meter.
 	self  string
 	meter *load.Meter
@@ -171,7 +171,7 @@ type operationCounters struct {
 }
 
 // NewCounters returns zero counters, which follow the tables in the catalog of a node.
-func NewCounters(view tablehost.View) *Counters {
+func NewCounters(view attach.View) *Counters {
 	c := &Counters{view: view, self: view.ID(), meter: view.Meter()}
 	c.tables.Store(&counterSet{topology: &topology.Topology{}, byName: map[string]*tableCounters{"": {}}})
 	return c

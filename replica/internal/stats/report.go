@@ -13,8 +13,8 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/skshohagmiah/clusterkit/internal/attach"
 	"github.com/skshohagmiah/clusterkit/internal/outcome"
-	"github.com/skshohagmiah/clusterkit/internal/tablehost"
 	"github.com/skshohagmiah/clusterkit/internal/topology"
 	"github.com/skshohagmiah/clusterkit/internal/transport/jsonstream"
 	"github.com/skshohagmiah/clusterkit/internal/util/tasks"
@@ -43,8 +43,8 @@ const (
 
 // Host is what a Reporter needs from its node.
 type Host interface {
-	tablehost.View
-	tablehost.Streams
+	attach.View
+	attach.Streams
 }
 
 // Reporter derives the metrics of a node and the report of its cluster. Its methods may be called concurrently.

@@ -15,8 +15,8 @@ import (
 	"time"
 
 	"github.com/skshohagmiah/clusterkit/hooks/ownership"
+	"github.com/skshohagmiah/clusterkit/internal/attach"
 	"github.com/skshohagmiah/clusterkit/internal/status/failover"
-	"github.com/skshohagmiah/clusterkit/internal/tablehost"
 	"github.com/skshohagmiah/clusterkit/internal/topology"
 	"github.com/skshohagmiah/clusterkit/internal/transport/peer"
 	"github.com/skshohagmiah/clusterkit/internal/util/wakeup"
@@ -40,7 +40,7 @@ type Stopwatch struct {
 	Store     *raftstore.Store
 	Client    *peer.Client
 	Ownership *ownership.Manager
-	Tables    tablehost.Replicas // nil without tables
+	Tables    attach.Replicas // nil without tables
 	Logger    *slog.Logger
 	Recorder  *failover.Recorder
 }

@@ -1,4 +1,4 @@
-package tablehost
+package attach
 
 import (
 	"context"

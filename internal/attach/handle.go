@@ -1,4 +1,4 @@
-package tablehost
+package attach
 
 import (
 	"context"
@@ -12,13 +12,13 @@ import (
 	"github.com/skshohagmiah/clusterkit/internal/topology"
 )
 
-// Node is a Host that a Service can be attached to. Package cache also uses it.
+// Node is a Host that a Tables can be attached to. Package cache also uses it.
 type Node interface {
 	Host
 	Liveness
-	// Attach returns the node's Service. If there is none, it attaches the result of create, which must not
-	// block or call Attach or Service. It returns ErrStarted or ErrStopped if it is too late for that.
-	Attach(create func(Host) Service) (Service, error)
+	// AttachTables returns the node's Tables. If there is none, it attaches the result of create, which must not
+	// block or call AttachTables or Tables. It returns ErrStarted or ErrStopped if it is too late for that.
+	AttachTables(create func(Host) Tables) (Tables, error)
 	// AttachCache makes Start call open, after it has locked DataDir and before the node joins. An error fails Start.
 	// The node then calls run on a new goroutine, and cancels its context at the end of Stop. An error stops the node.
 	// AttachCache returns ErrConflict if the name is taken, and ErrStarted or ErrStopped if it is too late.
@@ -26,9 +26,9 @@ type Node interface {
 	// A node that stops or leaves calls handOver when its partitions have moved, and remains active until it returns.
 	AttachCache(name string, open func() error, run func(context.Context) error, handOver func(context.Context)) error
 	// AttachStore makes s the node's own store, and returns the data path. Its errors are those of AttachCache.
-	AttachStore(s OwnStore) (*ownership.Manager, error)
-	// Service returns the attached Service, or nil.
-	Service() Service
+	AttachStore(s Store) (*ownership.Manager, error)
+	// Tables returns the attached Tables, or nil.
+	Tables() Tables
 	// API returns the handler of the node's HTTP API, to which tables add their endpoints.
 	API() *ckhttp.Handler
 	// Accepting returns a context that ends when a stopping node begins to wait for the application's requests.
@@ -50,8 +50,8 @@ type Node interface {
 	GateMoves(isOpen func(*topology.Topology) bool)
 }
 
-// OwnStore is what a node needs from package store, besides its hooks.
-type OwnStore interface {
+// Store is what a node needs from package store, besides its hooks.
+type Store interface {
 	// Open is called once, before the node joins. start counts the starts of DataDir. recordLoss is ReportDataLoss
 	// without the wait for the commit.
 	Open(start uint64, isVolatile bool, recordLoss func() error) (StoreProof, error)
@@ -62,7 +62,7 @@ type OwnStore interface {
 	Counts() map[string]uint64
 }
 
-// StoreProof is what an OwnStore has found out about its data.
+// StoreProof is what a Store has found out about its data.
 type StoreProof struct {
 	// IsChecked says that the store notices if its data is replaced.
 	IsChecked bool
@@ -89,14 +89,14 @@ type Liveness interface {
 
 // Handle refers to a Node. It has no exported methods, so clusterkit.ClusterKit embeds it without adding to
 // the public API.
-type Handle interface{ tableNode() Node }
+type Handle interface{ attachedNode() Node }
 
 type handle struct{ node Node }
 
-func (h handle) tableNode() Node { return h.node }
+func (h handle) attachedNode() Node { return h.node }
 
 // NewHandle returns a Handle for a node.
 func NewHandle(node Node) Handle { return handle{node: node} }
 
 // Of returns the Node of a *clusterkit.ClusterKit.
-func Of(kit Handle) Node { return kit.tableNode() }
+func Of(kit Handle) Node { return kit.attachedNode() }

@@ -1,9 +1,9 @@
-// Package tablehost declares the contract between a node and its tables. Package internal/node implements
-// [Host], and replica/internal/service implements [Service]. Neither side uses anything else of the other.
+// Package attach declares the contract between a node and its tables. Package internal/node implements
+// [Host], and replica/internal/service implements [Tables]. Neither side uses anything else of the other.
 //
 // Tables take none of the application's hooks. The node calls the hooks and the tables separately, so a
 // program can keep its own storage next to its tables.
-package tablehost
+package attach
 
 import (
 	"context"
@@ -31,8 +31,8 @@ var (
 // ErrNoCluster means that RequestRebuild has no cluster to ask yet.
 var ErrNoCluster = errors.New("the node cannot find its cluster")
 
-// Config holds the node's options that tables use, with their defaults filled in.
-type Config struct {
+// TablesConfig holds the node's options that tables use, with their defaults filled in.
+type TablesConfig struct {
 	DataDir  string
 	Volatile bool
 	Logger   *slog.Logger
@@ -40,12 +40,12 @@ type Config struct {
 	TracerProvider trace.TracerProvider
 }
 
-// Service is what a node needs from its tables. The node calls Open and Run once. It calls the other methods
+// Tables is what a node needs from its tables. The node calls Open and Run once. It calls the other methods
 // concurrently and at any time, even before Open.
-type Service interface {
+type Tables interface {
 	// Open recovers the local replicas. The node has locked DataDir, and has not joined its cluster yet.
 	// If the store is damaged, Open succeeds, and Run replaces the store once the cluster has approved that.
-	Open(Config) (Replicas, error)
+	Open(TablesConfig) (Replicas, error)
 	// AwaitOpen waits until the node may register and use the result of Open, which must have returned. It blocks only
 	// while Run replaces a damaged store, and then returns false if ctx is done first.
 	AwaitOpen(ctx context.Context) bool
@@ -70,7 +70,7 @@ type Service interface {
 	Collect(chan<- prometheus.Metric)
 }
 
-// Replicas is the part of an open Service that takes part in moves and elections. Tables learn their roles and
+// Replicas is the part of an open Tables that takes part in moves and elections. Tables learn their roles and
 // splits from the topology, so the node only asks them before it reports progress to the cluster.
 // The methods may be called concurrently.
 type Replicas interface {

@@ -10,7 +10,7 @@ import (
 
 	"github.com/skshohagmiah/clusterkit/hooks/ownership"
 	ckhttp "github.com/skshohagmiah/clusterkit/http"
-	"github.com/skshohagmiah/clusterkit/internal/tablehost"
+	"github.com/skshohagmiah/clusterkit/internal/attach"
 	"github.com/skshohagmiah/clusterkit/internal/topology"
 	"github.com/skshohagmiah/clusterkit/internal/transport/pool"
 	"github.com/skshohagmiah/clusterkit/raftstore/fsm"
@@ -18,73 +18,73 @@ import (
 	"github.com/skshohagmiah/clusterkit/rebalance/load"
 )
 
-// tableHost adapts a Node for its tables.
-type tableHost struct{ *Node }
+// featureHost adapts a Node for the features that attach to it.
+type featureHost struct{ *Node }
 
-// TableHost returns the node as its tables see it.
-func (n *Node) TableHost() tablehost.Node { return tableHost{n} }
+// Host returns the node as the features that attach to it see it.
+func (n *Node) Host() attach.Node { return featureHost{n} }
 
 // Of returns the Node of a *clusterkit.ClusterKit, for tests that start their nodes with package clustertest.
-func Of(kit tablehost.Handle) *Node { return tablehost.Of(kit).(tableHost).Node }
+func Of(kit attach.Handle) *Node { return attach.Of(kit).(featureHost).Node }
 
-// WaitVersion implements tablehost.Host.
-func (h tableHost) WaitVersion(ctx context.Context, version uint64) error {
+// WaitVersion implements attach.Host.
+func (h featureHost) WaitVersion(ctx context.Context, version uint64) error {
 	return h.Ownership.WaitVersion(ctx, version)
 }
 
-// IsPrimary implements tablehost.Host.
-func (h tableHost) IsPrimary(p *topology.Partition) bool { return h.Ownership.IsPrimary(p) }
+// IsPrimary implements attach.Host.
+func (h featureHost) IsPrimary(p *topology.Partition) bool { return h.Ownership.IsPrimary(p) }
 
-// Acquire implements tablehost.Host.
-func (h tableHost) Acquire(ctx context.Context, p *topology.Partition) (Token, context.Context, error) {
+// Acquire implements attach.Host.
+func (h featureHost) Acquire(ctx context.Context, p *topology.Partition) (Token, context.Context, error) {
 	return h.Ownership.Acquire(ctx, p)
 }
 
-// ListenStream implements tablehost.Host.
-func (h tableHost) ListenStream(protocol string) (net.Listener, error) {
+// ListenStream implements attach.Host.
+func (h featureHost) ListenStream(protocol string) (net.Listener, error) {
 	return h.Connections.ListenStream(protocol)
 }
 
-// ListenClients implements tablehost.Host.
-func (h tableHost) ListenClients(protocol string) (net.Listener, error) {
+// ListenClients implements attach.Host.
+func (h featureHost) ListenClients(protocol string) (net.Listener, error) {
 	return h.Connections.ListenClients(protocol)
 }
 
-// Operate implements tablehost.Host.
-func (h tableHost) Operate(ctx context.Context, commands ...fsm.Command) error {
+// Operate implements attach.Host.
+func (h featureHost) Operate(ctx context.Context, commands ...fsm.Command) error {
 	if len(commands) == 1 && propose.ContainsOnlyAcks(commands) { // A replica has caught up.
 		return h.Operator.Acknowledge(ctx, commands[0])
 	}
 	return h.Operator.Operate(ctx, commands...)
 }
 
-// HasQuorum implements tablehost.Host.
-func (h tableHost) HasQuorum() bool { return h.member.hasQuorum() }
+// HasQuorum implements attach.Host.
+func (h featureHost) HasQuorum() bool { return h.member.hasQuorum() }
 
-// ExplainNoQuorum implements tablehost.Host.
-func (h tableHost) ExplainNoQuorum() string { return h.Readiness.ExplainNoQuorum() }
+// ExplainNoQuorum implements attach.Host.
+func (h featureHost) ExplainNoQuorum() string { return h.Readiness.ExplainNoQuorum() }
 
-// StrandedErr implements tablehost.Host.
-func (h tableHost) StrandedErr() error { return h.Ownership.StrandedErr() }
+// StrandedErr implements attach.Host.
+func (h featureHost) StrandedErr() error { return h.Ownership.StrandedErr() }
 
-// Meter implements tablehost.Host.
-func (h tableHost) Meter() *load.Meter { return h.Ownership.Meter() }
+// Meter implements attach.Host.
+func (h featureHost) Meter() *load.Meter { return h.Ownership.Meter() }
 
-// HoldLease implements tablehost.Node.
-func (h tableHost) HoldLease(cancel context.CancelCauseFunc) (end func(), err error) {
+// HoldLease implements attach.Node.
+func (h featureHost) HoldLease(cancel context.CancelCauseFunc) (end func(), err error) {
 	return h.Ownership.HoldLease(cancel)
 }
 
-// Subscribe implements tablehost.Node.
-func (h tableHost) Subscribe() (<-chan struct{}, func()) { return h.Ownership.Subscribe() }
+// Subscribe implements attach.Node.
+func (h featureHost) Subscribe() (<-chan struct{}, func()) { return h.Ownership.Subscribe() }
 
-// WaitUntil implements tablehost.Node.
-func (h tableHost) WaitUntil(ctx context.Context, condition func() (bool, error)) error {
+// WaitUntil implements attach.Node.
+func (h featureHost) WaitUntil(ctx context.Context, condition func() (bool, error)) error {
 	return h.Ownership.WaitUntil(ctx, condition)
 }
 
-// WorkRemaining implements tablehost.Node.
-func (h tableHost) WorkRemaining(registration uint64) time.Duration {
+// WorkRemaining implements attach.Node.
+func (h featureHost) WorkRemaining(registration uint64) time.Duration {
 	m := h.member.Load()
 	if m == nil || h.Ownership.Registration() != registration {
 		return 0
@@ -92,19 +92,19 @@ func (h tableHost) WorkRemaining(registration uint64) time.Duration {
 	return m.leases.WorkRemaining(registration)
 }
 
-// DialStream implements tablehost.Host.
-func (h tableHost) DialStream(ctx context.Context, nodeID, protocol string) (net.Conn, error) {
+// DialStream implements attach.Host.
+func (h featureHost) DialStream(ctx context.Context, nodeID, protocol string) (net.Conn, error) {
 	return h.Connections.Pool.Dial(ctx, nodeID, protocol)
 }
 
-// Peers implements tablehost.Host.
-func (h tableHost) Peers() *pool.Pool { return h.Connections.Pool }
+// Peers implements attach.Host.
+func (h featureHost) Peers() *pool.Pool { return h.Connections.Pool }
 
-// WasReady implements tablehost.Host.
-func (h tableHost) WasReady() bool { return h.Readiness.WasReady() }
+// WasReady implements attach.Host.
+func (h featureHost) WasReady() bool { return h.Readiness.WasReady() }
 
-// ReportDamage implements tablehost.Host.
-func (h tableHost) ReportDamage(ctx context.Context, damaged, stopped map[int]bool) error {
+// ReportDamage implements attach.Host.
+func (h featureHost) ReportDamage(ctx context.Context, damaged, stopped map[int]bool) error {
 	id, incarnation := h.ID(), h.Incarnation()
 	cmds := []fsm.Command{fsm.ReportDamage{Node: id, Incarnation: incarnation, Damaged: damaged, Stopped: stopped}}
 	if len(stopped) > 0 { // Calls may fail from now on, so health must not wait for the next regular report.
@@ -114,11 +114,11 @@ func (h tableHost) ReportDamage(ctx context.Context, damaged, stopped map[int]bo
 	return h.Operator.Operate(ctx, cmds...)
 }
 
-// RequestRebuild implements tablehost.Host.
-func (h tableHost) RequestRebuild(ctx context.Context) error {
+// RequestRebuild implements attach.Host.
+func (h featureHost) RequestRebuild(ctx context.Context) error {
 	m := h.member.Load()
 	if m == nil {
-		return tablehost.ErrNoCluster
+		return attach.ErrNoCluster
 	}
 	err := m.membership.RequestRebuild(ctx)
 	if err != nil && ctx.Err() == nil {
@@ -127,20 +127,20 @@ func (h tableHost) RequestRebuild(ctx context.Context) error {
 	return err
 }
 
-// Attach implements tablehost.Node.
-func (h tableHost) Attach(create func(tablehost.Host) tablehost.Service) (tablehost.Service, error) {
-	return h.Stores.attachTables(func() tablehost.Service { return create(h) })
+// AttachTables implements attach.Node.
+func (h featureHost) AttachTables(create func(attach.Host) attach.Tables) (attach.Tables, error) {
+	return h.Stores.attachTables(func() attach.Tables { return create(h) })
 }
 
-// AttachCache implements tablehost.Node.
-func (h tableHost) AttachCache(
+// AttachCache implements attach.Node.
+func (h featureHost) AttachCache(
 	name string, open func() error, run func(context.Context) error, handOver func(context.Context),
 ) error {
 	return h.Stores.register(localStore{name: "cache " + name, open: open, run: run, handOver: handOver})
 }
 
-// AttachStore implements tablehost.Node.
-func (h tableHost) AttachStore(s tablehost.OwnStore) (*ownership.Manager, error) {
+// AttachStore implements attach.Node.
+func (h featureHost) AttachStore(s attach.Store) (*ownership.Manager, error) {
 	if err := h.lifecycle.CheckNotStarted(); err != nil {
 		return nil, err
 	}
@@ -150,45 +150,45 @@ func (h tableHost) AttachStore(s tablehost.OwnStore) (*ownership.Manager, error)
 	return &h.Ownership, nil
 }
 
-// Service implements tablehost.Node.
-func (h tableHost) Service() tablehost.Service { return h.Stores.attachedTables() }
+// Tables implements attach.Node.
+func (h featureHost) Tables() attach.Tables { return h.Stores.attachedTables() }
 
-// HasCurrentLease implements tablehost.Node.
-func (h tableHost) HasCurrentLease() bool {
+// HasCurrentLease implements attach.Node.
+func (h featureHost) HasCurrentLease() bool {
 	m := h.member.Load()
 	return m != nil && m.leases.Valid(h.Ownership.Registration())
 }
 
-// API implements tablehost.Node.
-func (h tableHost) API() *ckhttp.Handler { return h.mount.API }
+// API implements attach.Node.
+func (h featureHost) API() *ckhttp.Handler { return h.mount.API }
 
-// Accepting implements tablehost.Node.
-func (h tableHost) Accepting() context.Context { return h.stop.accepting }
+// Accepting implements attach.Node.
+func (h featureHost) Accepting() context.Context { return h.stop.accepting }
 
-// Logger implements tablehost.Node.
-func (h tableHost) Logger() *slog.Logger { return h.logger }
+// Logger implements attach.Node.
+func (h featureHost) Logger() *slog.Logger { return h.logger }
 
-// DataDir implements tablehost.Node.
-func (h tableHost) DataDir() string { return h.config.DataDir }
+// DataDir implements attach.Node.
+func (h featureHost) DataDir() string { return h.config.DataDir }
 
-// Abort implements tablehost.Node.
-func (h tableHost) Abort(cause error) {
+// Abort implements attach.Node.
+func (h featureHost) Abort(cause error) {
 	h.hooks.Abort()
 	h.terminate(cause)
 }
 
-// GateMoves implements tablehost.Node.
-func (h tableHost) GateMoves(isOpen func(*topology.Topology) bool) {
+// GateMoves implements attach.Node.
+func (h featureHost) GateMoves(isOpen func(*topology.Topology) bool) {
 	if m := h.member.Load(); m != nil {
 		m.rebalancer.GateMoves(isOpen)
 	}
 }
 
-// SetAwaitsSuccessor implements tablehost.Node.
-func (h tableHost) SetAwaitsSuccessor(awaits bool) { h.awaitsSuccessor.Store(awaits) }
+// SetAwaitsSuccessor implements attach.Node.
+func (h featureHost) SetAwaitsSuccessor(awaits bool) { h.awaitsSuccessor.Store(awaits) }
 
-// AdvancePlanner implements tablehost.Node.
-func (h tableHost) AdvancePlanner(d time.Duration) {
+// AdvancePlanner implements attach.Node.
+func (h featureHost) AdvancePlanner(d time.Duration) {
 	if m := h.member.Load(); m != nil {
 		m.rebalancer.Advance(d)
 	}
@@ -197,8 +197,8 @@ func (h tableHost) AdvancePlanner(d time.Duration) {
 // collectFunc sends current metrics.
 type collectFunc = func(chan<- prometheus.Metric)
 
-// AddMetrics implements tablehost.Node.
-func (h tableHost) AddMetrics(collect collectFunc) { h.Stores.addCollector(collect) }
+// AddMetrics implements attach.Node.
+func (h featureHost) AddMetrics(collect collectFunc) { h.Stores.addCollector(collect) }
 
 // addCollector adds a function to those that collect calls.
 func (s *Stores) addCollector(collect collectFunc) {
@@ -208,7 +208,7 @@ func (s *Stores) addCollector(collect collectFunc) {
 }
 
 // attachTables returns the node's tables. The first call creates them, and must precede Start.
-func (s *Stores) attachTables(create func() tablehost.Service) (tablehost.Service, error) {
+func (s *Stores) attachTables(create func() attach.Tables) (attach.Tables, error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.tables != nil {
@@ -223,7 +223,7 @@ func (s *Stores) attachTables(create func() tablehost.Service) (tablehost.Servic
 }
 
 // attachedTables returns the node's tables, or nil if the program declares none.
-func (s *Stores) attachedTables() tablehost.Service {
+func (s *Stores) attachedTables() attach.Tables {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return s.tables
@@ -231,7 +231,7 @@ func (s *Stores) attachedTables() tablehost.Service {
 
 func (s *Stores) openTables() (err error) {
 	o := &s.config.Options
-	s.tableReplicas, err = s.attachedTables().Open(tablehost.Config{
+	s.tableReplicas, err = s.attachedTables().Open(attach.TablesConfig{
 		DataDir: o.DataDir, Volatile: o.Storage == topology.StorageVolatile,
 		Logger: s.logger, TracerProvider: o.TracerProvider,
 	})
