@@ -116,7 +116,7 @@ linters:
       # The Date field of an HTTP response, which net/http would take from the same clock.
       - linters: [forbidigo]
         text: "wall-clock:"
-        path: ^http/route/response\.go
+        path: ^workload/internal/route/response\.go
       # The first fencing tokens of a cluster. Only the time orders it after an earlier cluster.
       - linters: [forbidigo]
         text: "wall-clock:"

@@ -72,12 +72,11 @@
 //
 // # If code must run on one node
 //
-// [ClusterKit.Route] serves each HTTP request on the primary of its key, so all
-// requests for one key meet in one process. [ClusterKit.Singleton] runs a
-// background job on one node. Both can overlap with their successors after a
-// network cut. [Routes and jobs] says what to do about that, and when to choose
-// [ClusterKit.RunOnPrimary]. Callers that must take turns use the locks of
-// package [github.com/skshohagmiah/clusterkit/replica/lock].
+// Package [github.com/skshohagmiah/clusterkit/workload] serves each HTTP request on
+// the primary of its key, so all requests for one key meet in one process. It also
+// runs background jobs on one node, or on each partition's primary. Callers that
+// must take turns use the locks of package
+// [github.com/skshohagmiah/clusterkit/replica/lock].
 //
 // # If you operate the cluster
 //
@@ -88,5 +87,4 @@
 // [github.com/skshohagmiah/clusterkit/client].
 //
 // [Write your own replication]: https://github.com/skshohagmiah/clusterkit/blob/main/docs/own-protocol.md
-// [Routes and jobs]: https://github.com/skshohagmiah/clusterkit/blob/main/docs/routes-and-jobs.md
 package clusterkit

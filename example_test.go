@@ -23,6 +23,7 @@ import (
 	"github.com/skshohagmiah/clusterkit"
 	"github.com/skshohagmiah/clusterkit/internal/testutil/simnet"
 	"github.com/skshohagmiah/clusterkit/topology"
+	"github.com/skshohagmiah/clusterkit/workload"
 )
 
 // newExampleNode returns the first node of a cluster, and a function that stops it. The node uses
@@ -369,7 +370,7 @@ func ExampleOptions_webAndWorker() {
 		if err != nil {
 			log.Fatal(err)
 		}
-		rooms := ck.Route("rooms", func(r *http.Request) string { return r.URL.Path }, handler)
+		rooms := workload.Route(ck, "rooms", func(r *http.Request) string { return r.URL.Path }, handler)
 		if err := ck.Start(); err != nil {
 			log.Fatal(err)
 		}
@@ -393,35 +394,12 @@ func ExampleOptions_webAndWorker() {
 	// Output: the worker serves /lobby
 }
 
-func ExampleClusterKit_Route() {
-	ck, stop := newExampleNode()
-	defer stop()
-	roomOf := func(r *http.Request) string { return r.PathValue("room") }
-	describe := func(w http.ResponseWriter, r *http.Request) {
-		fmt.Fprintln(w, ck.GetMyNodeID(), "owns the room", roomOf(r))
-	}
-	mux := http.NewServeMux()
-	mux.Handle("GET /rooms/{room}", ck.Route("rooms", roomOf, http.HandlerFunc(describe)))
-	ck.Mount(mux) // Or pass mux to your own server.
-	if err := ck.Start(); err != nil {
-		log.Fatal(err)
-	}
-	if err := ck.WaitReady(context.Background()); err != nil {
-		log.Fatal(err)
-	}
-
-	response := httptest.NewRecorder()
-	mux.ServeHTTP(response, httptest.NewRequest("GET", "/rooms/lobby", nil))
-	fmt.Print(response.Body)
-	// Output: node-1 owns the room lobby
-}
-
 func ExampleWithGracePeriod() {
 	ck, stop := newExampleNode()
 	defer stop()
 	userOf := func(r *http.Request) string { return r.URL.Query().Get("user") }
 	waiting := make(chan struct{})
-	poll := ck.Route("polls", userOf, http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) {
+	poll := workload.Route(ck, "polls", userOf, http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) {
 		close(waiting)
 		<-r.Context().Done() // A real long poll also waits for a message.
 	}), clusterkit.WithGracePeriod(100*time.Millisecond))
@@ -437,49 +415,6 @@ func ExampleWithGracePeriod() {
 	// Without the option, Shutdown would wait for the poll.
 	fmt.Println("stopped:", ck.Shutdown(context.Background()))
 	// Output: stopped: <nil>
-}
-
-func ExampleClusterKit_Singleton() {
-	ck, stop := newExampleNode()
-	defer stop()
-	started := make(chan struct{})
-	ck.Singleton("billing", func(ctx context.Context, _ clusterkit.FencingToken) error {
-		select {
-		case started <- struct{}{}:
-		case <-ctx.Done():
-		}
-		<-ctx.Done() // A real job works until its context is canceled.
-		return nil
-	})
-	if err := ck.Start(); err != nil {
-		log.Fatal(err)
-	}
-	<-started
-	fmt.Println("billing runs on", ck.GetMyNodeID())
-	// Output: billing runs on node-1
-}
-
-func ExampleClusterKit_RunOnPrimary() {
-	ck, stop := newExampleNode()
-	defer stop()
-	indexed := make(chan int)
-	ck.RunOnPrimary("indexer", func(ctx context.Context, partition int, _ clusterkit.FencingToken) error {
-		select {
-		case indexed <- partition:
-			return nil // The job runs again when the partition gets a new primary.
-		case <-ctx.Done():
-			return ctx.Err()
-		}
-	})
-	if err := ck.Start(); err != nil {
-		log.Fatal(err)
-	}
-	done := map[int]bool{<-indexed: true}
-	for len(done) < len(ck.Snapshot().Partitions) {
-		done[<-indexed] = true
-	}
-	fmt.Println("indexed", len(done), "partitions")
-	// Output: indexed 16 partitions
 }
 
 // An operator moves the partition of a large customer to node-2, and later lets the planner decide again.
@@ -556,7 +491,7 @@ func ExampleClusterKit_ReportLoad() {
 	ck, stop := newExampleNode()
 	defer stop()
 	tenantOf := func(r *http.Request) string { return r.URL.Query().Get("tenant") }
-	export := ck.Route("exports", tenantOf, http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+	export := workload.Route(ck, "exports", tenantOf, http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		rows, err := strconv.Atoi(r.URL.Query().Get("rows"))
 		if err != nil {
 			http.Error(w, "rows must be a number", http.StatusBadRequest)

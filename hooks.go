@@ -42,7 +42,7 @@ func (c *ClusterKit) OnPartitionChange(f func(partitionID string, copyFrom *Node
 // Write, Read and a route's ServeHTTP for the keys of its partition. Its calls for another partition
 // wait for that promotion, and fail like any other. IsPrimary, Token, tables and locks do not wait.
 //
-// During RoleRevoked the partition serves nothing, so save to tables in [ClusterKit.RunOnPrimary]. A call
+// During RoleRevoked the partition serves nothing, so save to tables in workload.RunOnPrimary. A call
 // with the hook's context fails immediately with ErrInvalid if its partition waits for the hook. If the
 // hook's error contains that one and wraps no other, Health reports it, and the move continues, so demote a store
 // first. If the hooks of two nodes call each other's partitions, the move may never finish.

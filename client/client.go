@@ -161,7 +161,7 @@ func (c *Client) TracerProvider() trace.TracerProvider { return c.opts.tracerPro
 // The client adds up to 20% of jitter. Default: 30 s.
 func WithPollInterval(d time.Duration) Option { return func(o *options) { o.pollInterval = d } }
 
-// WithHashTags makes Transport hash only the hash tag of a key. Use it if the route has clusterkit.WithHashTags.
+// WithHashTags makes Transport hash only the hash tag of a key. Use it if the route has workload.WithHashTags.
 func WithHashTags() Option { return func(o *options) { o.hashTags = true } }
 
 // WithDialer replaces the function that opens TCP connections. The client calls it concurrently.

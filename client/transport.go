@@ -25,7 +25,7 @@ const (
 // Transport returns an http.RoundTripper that sends each request to Node.Addr of the primary of its key. It streams
 // both bodies, and supports upgrades such as WebSockets. A running request has no timeout other than its context.
 //
-// keyOf is called once for each request, and may read up to 1 MiB of the body, like the function of ClusterKit.Route.
+// keyOf is called once for each request, and may read up to 1 MiB of the body, like the function of workload.Route.
 // It must not return "". Request.PathValue works only in a server, so use the URL. See also [WithHashTags].
 //
 // The transport repeats a request only if it got no connection, or if ClusterKit has refused it before its handler.

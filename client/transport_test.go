@@ -20,6 +20,7 @@ import (
 	"github.com/skshohagmiah/clusterkit/clustertest"
 	"github.com/skshohagmiah/clusterkit/internal/testutil/bubble"
 	"github.com/skshohagmiah/clusterkit/internal/testutil/simnet"
+	"github.com/skshohagmiah/clusterkit/workload"
 )
 
 // serviceURL has a host that no node knows.
@@ -63,7 +64,7 @@ func runService(t *testing.T, test func(*testing.T, *service)) {
 
 func (s *service) setUp(ck *clusterkit.ClusterKit) *http.ServeMux {
 	mux := http.NewServeMux()
-	mux.Handle("/echo", ck.Route("echo", keyOf, http.HandlerFunc(s.echo)))
+	mux.Handle("/echo", workload.Route(ck, "echo", keyOf, http.HandlerFunc(s.echo)))
 	mux.HandleFunc("/plain", s.echo)
 	mux.HandleFunc("/name", func(w http.ResponseWriter, _ *http.Request) { fmt.Fprint(w, ck.GetMyNodeID()) })
 	ck.Mount(mux)
@@ -95,7 +96,8 @@ func (s *service) refusingRoute() http.Handler {
 	for routes.Locate(foreign).Primary == routes.Locate("k").Primary {
 		foreign += "k"
 	}
-	return s.Node(s.owner()).Route("late", func(*http.Request) string { return foreign }, http.HandlerFunc(s.echo))
+	return workload.Route(s.Node(s.owner()), "late",
+		func(*http.Request) string { return foreign }, http.HandlerFunc(s.echo))
 }
 
 // stream is a body without GetBody.
@@ -286,7 +288,7 @@ func TestTransport_RepeatsARefusalIfItHasTheBody(t *testing.T) {
 		call(&stream{Reader: strings.NewReader("read")}, nil, "", client.ErrUnavailable)
 		time.Sleep(7 * time.Second) // A route refuses after five.
 		for i := 1; i < 3; i++ {
-			s.Node((owner+i)%3).Route("late", keyOf, http.HandlerFunc(s.echo))
+			workload.Route(s.Node((owner+i)%3), "late", keyOf, http.HandlerFunc(s.echo))
 		}
 		callers.Wait()
 		if s.runs.Load() != 2 {
@@ -302,11 +304,11 @@ func TestTransport_NeverRepeatsAResponseOfTheApplication(t *testing.T) {
 			s.runs.Add(1)
 			refusing.ServeHTTP(w, r)
 		})
-		mux.Handle("/nested", node.Route("outer", keyOf, relay))
+		mux.Handle("/nested", workload.Route(node, "outer", keyOf, relay))
 		mux.HandleFunc("/proxy", func(w http.ResponseWriter, r *http.Request) {
 			relay(w, r.WithContext(t.Context())) // Only the headers cross a network.
 		})
-		first := node.Route("first", keyOf, http.NotFoundHandler())
+		first := workload.Route(node, "first", keyOf, http.NotFoundHandler())
 		mux.HandleFunc("/second", func(w http.ResponseWriter, r *http.Request) {
 			first.ServeHTTP(httptest.NewRecorder(), r)
 			relay(w, r)

@@ -28,9 +28,8 @@
 //  1. [publish] takes the new topology from Raft, and passes it to the lookups and the hooks.
 //  2. [ownership] admits a write, a read, a request or a job only while the node is the primary and has a lease.
 //     That work also waits until the hook has promoted the store (ownership/promotion.go).
-//  3. [workloads] starts the jobs, [inflight] tracks the work that runs, and [failures] decides when work that keeps
-//     failing is a problem.
-//  4. For the handover, [quiesce] finds a moment at which no job or request of the partition runs.
+//  3. [inflight] tracks the work that runs, and [failures] decides when work that keeps failing is a problem.
+//  4. For the handover, package workload ends the partition's jobs and routed requests, if the program has any.
 //  5. The hook gets the role revoked. [revocation] refuses a call from it that would wait for this same handover.
 //  6. [report] acknowledges that to the leader, which then promotes the successor.
 //
@@ -93,8 +92,6 @@
 // [inflight]: https://pkg.go.dev/github.com/skshohagmiah/clusterkit/hooks/inflight
 // [ownership]: https://pkg.go.dev/github.com/skshohagmiah/clusterkit/hooks/ownership
 // [publish]: https://pkg.go.dev/github.com/skshohagmiah/clusterkit/hooks/publish
-// [quiesce]: https://pkg.go.dev/github.com/skshohagmiah/clusterkit/hooks/quiesce
 // [report]: https://pkg.go.dev/github.com/skshohagmiah/clusterkit/hooks/report
 // [revocation]: https://pkg.go.dev/github.com/skshohagmiah/clusterkit/hooks/revocation
-// [workloads]: https://pkg.go.dev/github.com/skshohagmiah/clusterkit/hooks/workloads
 package hooks

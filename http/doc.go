@@ -28,8 +28,7 @@
 // # Subpackages
 //
 // A client that reads GET /cluster decodes it with [api], the only subpackage that is public API. [httpjson] has the
-// responses that only the CLI decodes, and the directory ui has the dashboard. A request for one of the application's
-// own routes goes to [route], which serves it on the primary of its key. [mount] tracks the requests of the
+// responses that only the CLI decodes, and the directory ui has the dashboard. [mount] tracks the requests of the
 // application's handlers and servers, so that a stopping node can wait for them.
 //
 // [ClusterKit.Handler]: https://pkg.go.dev/github.com/skshohagmiah/clusterkit#ClusterKit.Handler
@@ -37,5 +36,4 @@
 // [api]: https://pkg.go.dev/github.com/skshohagmiah/clusterkit/http/api
 // [httpjson]: https://pkg.go.dev/github.com/skshohagmiah/clusterkit/http/httpjson
 // [mount]: https://pkg.go.dev/github.com/skshohagmiah/clusterkit/http/mount
-// [route]: https://pkg.go.dev/github.com/skshohagmiah/clusterkit/http/route
 package http

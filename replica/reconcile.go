@@ -13,9 +13,12 @@ import (
 	"github.com/skshohagmiah/clusterkit/replica/internal/tableerr"
 )
 
-// Reconcile registers a function that makes the outside world match the values of the table. Call it once
-// per table, before Start, on every node. A second call or a nil f makes Start fail. Reconcile panics after
-// Start and on a table of Dial.
+// Reconcile registers a function that makes the outside world match the values of the table. Call it once per table,
+// before Start, on every node:
+//
+//	domains.Reconcile(func(ctx context.Context, name string, d Domain) (again time.Duration, err error) {
+//		return time.Hour, dns.Ensure(ctx, name, d.Address) // after each change, and then once an hour
+//	})
 //
 // The primary of a key calls f with the key's latest committed value:
 //   - after the key has changed;
@@ -28,6 +31,10 @@ import (
 // when the work is done. Reading the values that change slows a busy table, so keep rare work, such as timers, in a
 // table of its own, and change both tables in one transaction, or a crash between the two writes loses the timer.
 // A key may be deleted while f runs, so write it with [IfExists].
+//
+// A second call of Reconcile or a nil f makes Start fail. Reconcile panics after Start and on a table of Dial.
+//
+// # Workers
 //
 // A node makes one call at a time per key, and up to 64 per table. Blocked calls delay nothing but the other
 // keys of the table, and those only at that limit. Stop waits up to 5 s for the running calls.

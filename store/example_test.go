@@ -92,7 +92,7 @@ func Example() {
 		log.Fatal(err)
 	}
 
-	// The only node is the primary of every key. In a cluster, call these in a handler of ck.Route.
+	// The only node is the primary of every key. In a cluster, call these in a handler of workload.Route.
 	fmt.Println(replicated.Write(ctx, "visits", []byte("41")))
 	fmt.Println(replicated.Update(ctx, "visits", func(_ context.Context, partition int) ([]byte, error) {
 		visits, err := strconv.Atoi(backend.get(partition, "visits"))

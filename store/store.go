@@ -201,7 +201,7 @@ func New(node *clusterkit.ClusterKit, backend Backend, options Options) (*Store,
 }
 
 // Write applies a change on this node and on the other replicas of the key's partition. It returns nil when all
-// in-sync replicas have it. Call it on the key's primary, to which ClusterKit.Route brings a request. All replicas
+// in-sync replicas have it. Call it on the key's primary, to which workload.Route brings a request. All replicas
 // apply the changes of one key in the same order. Write keeps no reference to change.
 //
 // The rules for failed and slow followers are those of ClusterKit.Replicate. Canceling ctx does not stop a change that

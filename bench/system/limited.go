@@ -10,6 +10,7 @@ import (
 
 	"github.com/skshohagmiah/clusterkit"
 	"github.com/skshohagmiah/clusterkit/internal/lab/cluster"
+	"github.com/skshohagmiah/clusterkit/workload"
 )
 
 const (
@@ -51,7 +52,7 @@ func declareLimitedRoute(ck *clusterkit.ClusterKit) http.Handler {
 		}
 		_, _ = io.WriteString(w, ck.GetMyNodeID()) // The client detects a short body.
 	})
-	return ck.Route("work", func(r *http.Request) string { return r.URL.Query().Get("key") }, work)
+	return workload.Route(ck, "work", func(r *http.Request) string { return r.URL.Query().Get("key") }, work)
 }
 
 // serviceQueue serves one request at a time, in the order of their arrival. It books each turn in advance, so a timer

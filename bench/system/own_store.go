@@ -19,6 +19,7 @@ import (
 
 	"github.com/skshohagmiah/clusterkit"
 	"github.com/skshohagmiah/clusterkit/internal/lab/cluster"
+	"github.com/skshohagmiah/clusterkit/workload"
 )
 
 // StoreBlocked and StoreSlow are a map that follows docs/own-protocol.md. They differ only in what ImpairStore does.
@@ -97,8 +98,8 @@ func declareOwnStore(ck *clusterkit.ClusterKit, delay time.Duration) http.Handle
 	}
 	keyOf := func(r *http.Request) string { return r.URL.Query().Get("key") }
 	mux := http.NewServeMux()
-	mux.Handle("/get", ck.Route("get", keyOf, storeHandler(s.get)))
-	mux.Handle("/set", ck.Route("set", keyOf, storeHandler(s.set)))
+	mux.Handle("/get", workload.Route(ck, "get", keyOf, storeHandler(s.get)))
+	mux.Handle("/set", workload.Route(ck, "set", keyOf, storeHandler(s.set)))
 	mux.Handle("/merge", delayed(func(_ context.Context, m storeMessage) (storeRecords, error) {
 		return nil, s.merge(m)
 	}))

@@ -10,6 +10,7 @@ import (
 	"github.com/skshohagmiah/clusterkit"
 	"github.com/skshohagmiah/clusterkit/cache"
 	"github.com/skshohagmiah/clusterkit/replica"
+	"github.com/skshohagmiah/clusterkit/workload"
 )
 
 func TestBackup_SaysWhenItOmitsTheOwnStore(t *testing.T) {
@@ -28,8 +29,8 @@ func TestBackup_SaysWhenItOmitsTheOwnStore(t *testing.T) {
 		}},
 		"a table": {false, table},
 		"a route, a job and a cache": {false, func(ck *clusterkit.ClusterKit) {
-			ck.Route("route", (*http.Request).UserAgent, http.NotFoundHandler())
-			ck.Singleton("job", func(ctx context.Context, _ clusterkit.FencingToken) error {
+			workload.Route(ck, "route", (*http.Request).UserAgent, http.NotFoundHandler())
+			workload.Singleton(ck, "job", func(ctx context.Context, _ clusterkit.FencingToken) error {
 				<-ctx.Done()
 				return nil
 			})

@@ -33,6 +33,7 @@ import (
 	"github.com/skshohagmiah/clusterkit/internal/util/fsutil"
 	"github.com/skshohagmiah/clusterkit/replica"
 	"github.com/skshohagmiah/clusterkit/store"
+	"github.com/skshohagmiah/clusterkit/workload"
 )
 
 const debugToken = "canary-of-the-operators-token"
@@ -162,7 +163,7 @@ func TestDebug_HoldsNoSecretsOrData(t *testing.T) {
 			holdArgument(ctx, canaryArgument)
 		})
 		for _, i := range c.Running() {
-			c.Node(i).Singleton("mail", func(context.Context, clusterkit.FencingToken) error {
+			workload.Singleton(c.Node(i), "mail", func(context.Context, clusterkit.FencingToken) error {
 				return errors.New("canary-error")
 			})
 			go keepBusy(ctx, c.Node(i), "canary-hot")

@@ -17,6 +17,7 @@ import (
 
 	"github.com/skshohagmiah/clusterkit"
 	"github.com/skshohagmiah/clusterkit/store"
+	"github.com/skshohagmiah/clusterkit/workload"
 )
 
 const maxValueBytes = 64 << 10
@@ -43,8 +44,8 @@ func run() error {
 	defer kv.Close()
 
 	mux := http.NewServeMux()
-	mux.Handle("GET /{key}", ck.Route("get", keyOf, http.HandlerFunc(kv.serveRead)))
-	mux.Handle("PUT /{key}", ck.Route("put", keyOf, http.HandlerFunc(kv.serveWrite)))
+	mux.Handle("GET /{key}", workload.Route(ck, "get", keyOf, http.HandlerFunc(kv.serveRead)))
+	mux.Handle("PUT /{key}", workload.Route(ck, "put", keyOf, http.HandlerFunc(kv.serveWrite)))
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
 	defer stop()
 	addr := cmp.Or(os.Getenv("APP_ADDR"), "127.0.0.1:9080")

@@ -1,7 +1,7 @@
 // Command grpc serves counters over gRPC. A client may call any node. A table keeps the values. Route brings all calls
 // for a counter to the node that owns it, so that node can count the watchers in a local map.
 //
-// It shows ClusterKit.Route with grpc-go. The client does not import ClusterKit. To run both:
+// It shows workload.Route with grpc-go. The client does not import ClusterKit. To run both:
 //
 //	go build && go build -o counter ./client
 //	NODE_ID=node-1 DATA_DIR=data/1 HTTP_ADDR=127.0.0.1:8080 ./grpc &
@@ -34,6 +34,7 @@ import (
 	"github.com/skshohagmiah/clusterkit"
 	"github.com/skshohagmiah/clusterkit/examples/grpc/counterpb"
 	"github.com/skshohagmiah/clusterkit/replica"
+	"github.com/skshohagmiah/clusterkit/workload"
 )
 
 func main() {
@@ -75,7 +76,7 @@ func newHandler(ck *clusterkit.ClusterKit) http.Handler {
 
 	counterOf := func(r *http.Request) string { return r.Header.Get("counter") }
 	mux := http.NewServeMux()
-	mux.Handle("/counter.v1.Counters/", ck.Route("counters", counterOf, server))
+	mux.Handle("/counter.v1.Counters/", workload.Route(ck, "counters", counterOf, server))
 	mux.Handle("/", server) // Reflection has no key, so each node serves it.
 	return mux
 }

@@ -14,6 +14,7 @@ import (
 	"github.com/skshohagmiah/clusterkit"
 	"github.com/skshohagmiah/clusterkit/clustertest"
 	"github.com/skshohagmiah/clusterkit/internal/testutil/bubble"
+	"github.com/skshohagmiah/clusterkit/workload"
 )
 
 type text = wrapperspb.StringValue
@@ -55,7 +56,7 @@ func newRoomService(ck *clusterkit.ClusterKit) http.Handler {
 				}
 			}
 		}))
-	return ck.Route("rooms", roomOf, mux)
+	return workload.Route(ck, "rooms", roomOf, mux)
 }
 
 func roomOf(r *http.Request) string { return r.Header.Get("Room") }

@@ -17,6 +17,7 @@ import (
 	"github.com/skshohagmiah/clusterkit"
 	"github.com/skshohagmiah/clusterkit/clustertest"
 	"github.com/skshohagmiah/clusterkit/internal/testutil/bubble"
+	"github.com/skshohagmiah/clusterkit/workload"
 )
 
 // The client of grpc-go is stricter about trailers than that of Connect.
@@ -28,7 +29,7 @@ func TestGRPC_CallsRunOnTheOwner(t *testing.T) {
 			server := grpc.NewServer()
 			grpc_health_v1.RegisterHealthServer(server, checks)
 			mux := http.NewServeMux()
-			mux.Handle("/grpc.health.v1.Health/", ck.Route("health", roomOf, server))
+			mux.Handle("/grpc.health.v1.Health/", workload.Route(ck, "health", roomOf, server))
 			mux.Handle("/rooms.v1.Rooms/", newRoomService(ck))
 			return mux
 		})

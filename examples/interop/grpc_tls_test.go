@@ -20,6 +20,7 @@ import (
 	"github.com/skshohagmiah/clusterkit/internal/auth/clientauth"
 	"github.com/skshohagmiah/clusterkit/internal/testutil/bubble"
 	"github.com/skshohagmiah/clusterkit/internal/testutil/certstest"
+	"github.com/skshohagmiah/clusterkit/workload"
 )
 
 // grpc-go refuses a TLS server that does not negotiate h2.
@@ -71,5 +72,5 @@ func newCheckedHealthService(ck *clusterkit.ClusterKit) http.Handler {
 	}
 	server := grpc.NewServer(grpc.UnaryInterceptor(checkRole))
 	grpc_health_v1.RegisterHealthServer(server, checks)
-	return ck.Route("health", roomOf, server)
+	return workload.Route(ck, "health", roomOf, server)
 }

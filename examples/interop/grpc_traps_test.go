@@ -22,6 +22,7 @@ import (
 	"github.com/skshohagmiah/clusterkit"
 	"github.com/skshohagmiah/clusterkit/clustertest"
 	"github.com/skshohagmiah/clusterkit/internal/testutil/bubble"
+	"github.com/skshohagmiah/clusterkit/workload"
 )
 
 // newNamingServer returns a server that responds to each message with the node's ID.
@@ -45,7 +46,7 @@ type namingCluster = *clustertest.Cluster[string]
 
 func newNamingCluster(t *testing.T, keyOf func(*http.Request) string) namingCluster {
 	return clustertest.NewCluster(t, 2, func(ck *clusterkit.ClusterKit) string {
-		return clustertest.Serve(ck, ck.Route("names", keyOf, newNamingServer(ck)))
+		return clustertest.Serve(ck, workload.Route(ck, "names", keyOf, newNamingServer(ck)))
 	})
 }
 
@@ -172,7 +173,7 @@ func TestGRPC_RouteIgnoresTheOptionsOfConnections(t *testing.T) {
 					return server.Serve(l)
 				})
 				routed := tryServer(t, func(ck *clusterkit.ClusterKit, l net.Listener) error {
-					route := ck.Route("names", roomOf, newNamingServer(ck, tc.option))
+					route := workload.Route(ck, "names", roomOf, newNamingServer(ck, tc.option))
 					return ck.Serve(&http.Server{Handler: route, Protocols: plainHTTP2()}, l)
 				})
 				if (native != nil) != tc.native || (routed != nil) != tc.routed {
@@ -193,7 +194,7 @@ func plainHTTP2() *http.Protocols {
 func TestGRPC_NeedsPlainHTTP2(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		err := tryServer(t, func(ck *clusterkit.ClusterKit, l net.Listener) error {
-			return ck.Serve(&http.Server{Handler: ck.Route("names", roomOf, newNamingServer(ck))}, l)
+			return ck.Serve(&http.Server{Handler: workload.Route(ck, "names", roomOf, newNamingServer(ck))}, l)
 		})
 		if !strings.Contains(fmt.Sprint(err), "frame too large") {
 			t.Errorf("got %v, want the error \"frame too large\"", err)
@@ -215,7 +216,7 @@ func TestGRPC_HTTPServerControlsTheConnections(t *testing.T) {
 			bubble.Test(t, func(t *testing.T) {
 				err := tryServer(t, func(ck *clusterkit.ClusterKit, l net.Listener) error {
 					tc.server.Protocols = plainHTTP2()
-					tc.server.Handler = ck.Route("names", roomOf, newNamingServer(ck))
+					tc.server.Handler = workload.Route(ck, "names", roomOf, newNamingServer(ck))
 					return ck.Serve(tc.server, l)
 				})
 				if !strings.Contains(fmt.Sprint(err), tc.wantErr) {

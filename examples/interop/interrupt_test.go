@@ -23,6 +23,7 @@ import (
 	"github.com/skshohagmiah/clusterkit"
 	"github.com/skshohagmiah/clusterkit/clustertest"
 	"github.com/skshohagmiah/clusterkit/internal/testutil/bubble"
+	"github.com/skshohagmiah/clusterkit/workload"
 )
 
 // waitingService has calls that run until their context ends. Its streams then return nil, as many handlers do.
@@ -74,7 +75,8 @@ func (s *waitingService) declare(ck *clusterkit.ClusterKit) waitingNode {
 			_, _, _ = conn.Read(r.Context()) // The library closes the connection without a close frame.
 		}
 	})
-	return waitingNode{recoverAll(ck.Route("waiting", func(*http.Request) string { return "lobby" }, mux)), server}
+	return waitingNode{recoverAll(workload.Route(ck, "waiting",
+		func(*http.Request) string { return "lobby" }, mux)), server}
 }
 
 // retryPolicy is the usual one: it repeats a call after the code Unavailable.

@@ -11,6 +11,7 @@ import (
 	"github.com/skshohagmiah/clusterkit"
 	"github.com/skshohagmiah/clusterkit/clustertest"
 	"github.com/skshohagmiah/clusterkit/internal/testutil/bubble"
+	"github.com/skshohagmiah/clusterkit/workload"
 )
 
 type socketCluster = *clustertest.Cluster[http.Handler]
@@ -24,7 +25,7 @@ func routeSockets(ck *clusterkit.ClusterKit) http.Handler {
 			_, _, _ = conn.Read(r.Context())
 		}
 	}
-	return ck.Route("sockets", func(*http.Request) string { return "lobby" }, http.HandlerFunc(greet))
+	return workload.Route(ck, "sockets", func(*http.Request) string { return "lobby" }, http.HandlerFunc(greet))
 }
 
 func dialOwner(ctx context.Context, t *testing.T, c socketCluster, entry int) (conn *websocket.Conn, ownerID string) {

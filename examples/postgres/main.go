@@ -16,6 +16,7 @@ import (
 
 	"github.com/skshohagmiah/clusterkit"
 	"github.com/skshohagmiah/clusterkit/store"
+	"github.com/skshohagmiah/clusterkit/workload"
 )
 
 // maxValueBytes is well below store.MaxChangeBytes.
@@ -50,9 +51,9 @@ func run(ctx context.Context) error {
 
 	s := &service{db: db, store: replicated}
 	mux := http.NewServeMux()
-	mux.Handle("GET /{key}", ck.Route("get", keyOf, http.HandlerFunc(s.get)))
-	mux.Handle("PUT /{key}", ck.Route("put", keyOf, http.HandlerFunc(s.put)))
-	mux.Handle("DELETE /{key}", ck.Route("delete", keyOf, http.HandlerFunc(s.delete)))
+	mux.Handle("GET /{key}", workload.Route(ck, "get", keyOf, http.HandlerFunc(s.get)))
+	mux.Handle("PUT /{key}", workload.Route(ck, "put", keyOf, http.HandlerFunc(s.put)))
+	mux.Handle("DELETE /{key}", workload.Route(ck, "delete", keyOf, http.HandlerFunc(s.delete)))
 	addr := cmp.Or(os.Getenv("KV_ADDR"), "127.0.0.1:9080")
 	return ck.Run(ctx, &http.Server{Addr: addr, Handler: mux, ReadHeaderTimeout: 5 * time.Second})
 }

@@ -16,6 +16,7 @@ import (
 
 	"github.com/skshohagmiah/clusterkit"
 	"github.com/skshohagmiah/clusterkit/store"
+	"github.com/skshohagmiah/clusterkit/workload"
 )
 
 const (
@@ -47,9 +48,9 @@ func main() {
 	go s.reportFull(context.Background())
 
 	mux := http.NewServeMux()
-	mux.Handle("GET /{key}", ck.Route("get", keyOf, http.HandlerFunc(s.get)))
-	mux.Handle("PUT /{key}", ck.Route("put", keyOf, http.HandlerFunc(s.put)))
-	mux.Handle("DELETE /{key}", ck.Route("delete", keyOf, http.HandlerFunc(s.delete)))
+	mux.Handle("GET /{key}", workload.Route(ck, "get", keyOf, http.HandlerFunc(s.get)))
+	mux.Handle("PUT /{key}", workload.Route(ck, "put", keyOf, http.HandlerFunc(s.put)))
+	mux.Handle("DELETE /{key}", workload.Route(ck, "delete", keyOf, http.HandlerFunc(s.delete)))
 	addr := cmp.Or(os.Getenv("KV_ADDR"), "127.0.0.1:9080")
 
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)

@@ -2,7 +2,7 @@
 // rolling restart loses no point. A crash loses those that are not saved yet, and so can stopping most nodes. If you
 // cannot accept that, or do not need the speed of memory, use replica.Method as in examples/chat.
 //
-// It shows when state behind a ClusterKit.Route is safe to save: a reply may precede its save only while the
+// It shows when state behind a workload.Route is safe to save: a reply may precede its save only while the
 // partition's RunOnPrimary job runs. To run it:
 //
 //	go build
@@ -33,6 +33,7 @@ import (
 
 	"github.com/skshohagmiah/clusterkit"
 	"github.com/skshohagmiah/clusterkit/replica"
+	"github.com/skshohagmiah/clusterkit/workload"
 )
 
 const (
@@ -97,7 +98,7 @@ func newGame(ck *clusterkit.ClusterKit) *game {
 		ck: ck, records: replica.New[record](ck, "scores", replica.Options{}),
 		rooms: make(map[string]*room), jobs: make(map[clusterkit.FencingToken]map[*room]bool),
 	}
-	ck.RunOnPrimary("save", g.keepSaving)
+	workload.RunOnPrimary(ck, "save", g.keepSaving)
 	return g
 }
 
@@ -112,7 +113,7 @@ func (g *game) routes() http.Handler {
 		fmt.Fprintln(w, points)
 	}
 	mux := http.NewServeMux()
-	mux.Handle("POST /rooms/{room}/points", g.ck.Route("rooms", roomOf, http.HandlerFunc(score)))
+	mux.Handle("POST /rooms/{room}/points", workload.Route(g.ck, "rooms", roomOf, http.HandlerFunc(score)))
 	return mux
 }
 

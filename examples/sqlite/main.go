@@ -20,6 +20,7 @@ import (
 	"github.com/skshohagmiah/clusterkit/examples/sqlite/ledger"
 	"github.com/skshohagmiah/clusterkit/replica"
 	"github.com/skshohagmiah/clusterkit/replica/statemachine"
+	"github.com/skshohagmiah/clusterkit/workload"
 )
 
 type service struct {
@@ -56,7 +57,8 @@ func newHandler(ck *clusterkit.ClusterKit, version int) http.Handler {
 	// Propose works on any node. Read works only on the tenant's primary, so a route takes the request there.
 	mux.HandleFunc("PUT /{tenant}/entries/{id}", s.addEntry)
 	mux.HandleFunc("DELETE /{tenant}/entries/{id}", s.deleteEntry)
-	mux.Handle("GET /{tenant}", ck.Route("accounts", tenantOf, http.HandlerFunc(s.account), clusterkit.WithHashTags()))
+	accounts := workload.Route(ck, "accounts", tenantOf, http.HandlerFunc(s.account), workload.WithHashTags())
+	mux.Handle("GET /{tenant}", accounts)
 	return mux
 }
 

@@ -20,6 +20,9 @@ const (
 	// CancelTimeout is how long a node waits for a request or a lock that it has canceled, by default.
 	CancelTimeout = time.Second
 
+	// NoLimit is a grace period that does not end. The sum of several such values does not overflow.
+	NoLimit = 50 * 365 * 24 * time.Hour
+
 	// A request counts as slow once it has used a seventh of the default grace period, and at least minSlowRequest. The
 	// requests that a Drain admits until then have the other six.
 	slowRequestDivisor = 7
@@ -208,4 +211,15 @@ func (d *Drain) cancel(r *Request) {
 		d.canceledAt[r] = time.Now()
 		r.cancel(d.cause)
 	}
+}
+
+// Limits says how much time the release of a partition has. A release asks repeatedly,
+// because the node may begin to stop.
+type Limits struct {
+	// DefaultGrace is the grace period of the routes and jobs for which the application has set none.
+	DefaultGrace time.Duration
+	// Deadline is when the release cancels all requests, or zero.
+	Deadline time.Time
+	// Withdrawal is when load balancers no longer use the stopping node, or zero.
+	Withdrawal time.Time
 }

@@ -7,6 +7,7 @@ import (
 	"sync"
 
 	"github.com/skshohagmiah/clusterkit/hooks/inflight"
+	"github.com/skshohagmiah/clusterkit/internal/util/wakeup"
 )
 
 // leaseHoldSet contains the holds that depend on the node's membership instead of a partition. Locks use them.
@@ -14,11 +15,15 @@ import (
 // After a failure, the cluster waits for the lease and the ride-through, so such work can watch the clock. A node that
 // stops or leaves skips that wait. It must therefore cancel the work itself, before it tells the cluster.
 type leaseHoldSet struct {
-	mu sync.Mutex
-	// Only the fields cancel and ended of these holds are set.
-	holds map[*Hold]struct{}
+	mu    sync.Mutex
+	holds map[*leaseHold]struct{}
 	// Either flag refuses new holds. Only leaving can be cleared.
 	stopping, leaving bool
+}
+
+type leaseHold struct {
+	cancel context.CancelCauseFunc
+	ended  chan struct{}
 }
 
 // HoldLease registers work that must end before this node stops or leaves. The node then calls cancel with ErrStopped,
@@ -31,7 +36,7 @@ func (m *Manager) HoldLease(cancel context.CancelCauseFunc) (end func(), err err
 	if s.stopping || s.leaving {
 		return nil, ErrStopped
 	}
-	h := &Hold{cancel: cancel, ended: make(chan struct{})}
+	h := &leaseHold{cancel: cancel, ended: make(chan struct{})}
 	s.holds[h] = struct{}{}
 	return sync.OnceFunc(func() {
 		s.mu.Lock()
@@ -63,7 +68,11 @@ func (m *Manager) SetLeaving(leaving bool) {
 
 // AwaitLeaseHolds waits until the work of HoldLease has ended, a second has passed, or ctx is done.
 func (m *Manager) AwaitLeaseHolds(ctx context.Context) {
-	awaitHolds(ctx, m.leaseHolds.list(), inflight.CancelTimeout)
+	ctx, cancel := context.WithTimeout(ctx, inflight.CancelTimeout)
+	defer cancel()
+	for _, h := range m.leaseHolds.list() {
+		wakeup.Wait(ctx, h.ended)
+	}
 }
 
 func (s *leaseHoldSet) cancelAll() {
@@ -72,7 +81,7 @@ func (s *leaseHoldSet) cancelAll() {
 	}
 }
 
-func (s *leaseHoldSet) list() []*Hold {
+func (s *leaseHoldSet) list() []*leaseHold {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return slices.Collect(maps.Keys(s.holds))

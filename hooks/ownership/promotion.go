@@ -6,7 +6,6 @@ import (
 	"sync/atomic"
 
 	"github.com/skshohagmiah/clusterkit/hooks"
-	"github.com/skshohagmiah/clusterkit/hooks/inflight"
 	"github.com/skshohagmiah/clusterkit/internal/topology"
 )
 
@@ -90,13 +89,7 @@ func (m *Manager) AddTransitionHook(dispatcher *hooks.Dispatcher, hook hooks.Tra
 }
 
 // endWork ends the jobs, requests and writes that use a store which t is about to demote. It waits a limited time.
-// Requests outlast a split, because their keys stay on this node.
 func (m *Manager) endWork(ctx context.Context, t hooks.Transition) {
-	isSplit := t.Reason == string(topology.ReasonSplit)
-	holds := m.holds.filter(func(h *Hold) bool {
-		return h.uses(m.view.Load(), t.Partition) && (!isSplit || !h.isRequest())
-	})
-	cancelHolds(holds)
-	awaitHolds(ctx, holds, inflight.CancelTimeout)
+	m.config.EndWorkloads(ctx, t.Partition, t.Reason == string(topology.ReasonSplit))
 	m.DrainWrites(ctx, t.Partition)
 }

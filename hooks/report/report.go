@@ -13,6 +13,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/skshohagmiah/clusterkit/hooks/inflight"
 	"github.com/skshohagmiah/clusterkit/hooks/ownership"
 	"github.com/skshohagmiah/clusterkit/internal/attach"
 	"github.com/skshohagmiah/clusterkit/internal/node/membership"
@@ -27,12 +28,13 @@ import (
 type Reporter struct {
 	Self       *topology.Node
 	Ownership  *ownership.Manager
+	Workloads  *attach.WorkloadSlot
 	Proposer   *propose.Proposer
 	Tables     attach.Replicas // nil without tables
 	Logger     *slog.Logger
 	Positions  *Positions
 	Problems   *Problems
-	MoveLimits func() ownership.Limits // the time that a move may give jobs and requests
+	MoveLimits func() inflight.Limits // the time that a move may give jobs and requests
 
 	releases releaseLog
 }
@@ -145,7 +147,7 @@ func (r *Reporter) mustRelease(p *topology.Partition) bool {
 
 // releasePartition ends the jobs and requests of p, and then acknowledges that until ctx is canceled.
 func (r *Reporter) releasePartition(ctx context.Context, p *topology.Partition) {
-	r.Ownership.Release(ctx, p, r.MoveLimits)
+	r.Workloads.Get().Release(ctx, p, r.MoveLimits)
 	for ctx.Err() == nil {
 		// The committed acknowledgement cancels ctx. Every other outcome leads to another attempt.
 		r.Proposer.RevokeAcks.Post(fsm.Ack{
@@ -185,7 +187,7 @@ func (r *Reporter) reportEndOfWork(ctx context.Context, s topology.Straggler) {
 	const attemptTimeout = 2 * time.Second
 	ctx, cancel := context.WithTimeout(ctx, attemptTimeout)
 	defer cancel()
-	if !r.Ownership.AwaitHoldsOf(ctx, s.Registration) {
+	if !r.Workloads.Get().AwaitRegistration(ctx, s.Registration) {
 		return
 	}
 	result, err := r.Proposer.Propose(ctx, fsm.EndStraggler{Node: s.Node, Registration: s.Registration})

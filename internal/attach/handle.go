@@ -1,3 +1,17 @@
+// Package attach connects the optional features to a node. It is not public API.
+//
+// Suppose that a program calls replica.New(ck, ...). Package replica gets the [Node] behind ck from [Of], and attaches
+// its [Tables]. From then on, the node calls that interface when it starts, moves a partition or stops, and the tables
+// call their [Host]. Neither side uses anything else of the other. The core thus imports no feature, and a program
+// links only those that it imports itself.
+//
+//	feature        attaches with     the node calls
+//	replica        AttachTables      Tables and Replicas
+//	workload       AttachWorkloads   Workloads
+//	store          AttachStore       Store, and the hooks that it registers
+//	cache          AttachCache       three functions
+//
+// Package internal/node implements the node's side in features.go.
 package attach
 
 import (
@@ -12,11 +26,11 @@ import (
 	"github.com/skshohagmiah/clusterkit/internal/topology"
 )
 
-// Node is a Host that a Tables can be attached to. Package cache also uses it.
+// Node is what the features see of a node.
 type Node interface {
 	Host
 	Liveness
-	// AttachTables returns the node's Tables. If there is none, it attaches the result of create, which must not
+	// AttachTables returns the node's tables. If there are none, it attaches the result of create, which must not
 	// block or call AttachTables or Tables. It returns ErrStarted or ErrStopped if it is too late for that.
 	AttachTables(create func(Host) Tables) (Tables, error)
 	// AttachCache makes Start call open, after it has locked DataDir and before the node joins. An error fails Start.
@@ -27,6 +41,9 @@ type Node interface {
 	AttachCache(name string, open func() error, run func(context.Context) error, handOver func(context.Context)) error
 	// AttachStore makes s the node's own store, and returns the data path. Its errors are those of AttachCache.
 	AttachStore(s Store) (*ownership.Manager, error)
+	// AttachWorkloads returns the node's routes and jobs. If there are none, it attaches the result of create, which
+	// must not block. It may be called at any time.
+	AttachWorkloads(create func(WorkloadHost) Workloads) Workloads
 	// Tables returns the attached Tables, or nil.
 	Tables() Tables
 	// API returns the handler of the node's HTTP API, to which tables add their endpoints.

@@ -1,8 +1,3 @@
-// Package attach declares the contract between a node and its tables. Package internal/node implements
-// [Host], and replica/internal/service implements [Tables]. Neither side uses anything else of the other.
-//
-// Tables take none of the application's hooks. The node calls the hooks and the tables separately, so a
-// program can keep its own storage next to its tables.
 package attach
 
 import (
@@ -42,6 +37,8 @@ type TablesConfig struct {
 
 // Tables is what a node needs from its tables. The node calls Open and Run once. It calls the other methods
 // concurrently and at any time, even before Open.
+//
+// Tables take none of the application's hooks, so a program can keep its own storage next to them.
 type Tables interface {
 	// Open recovers the local replicas. The node has locked DataDir, and has not joined its cluster yet.
 	// If the store is damaged, Open succeeds, and Run replaces the store once the cluster has approved that.
@@ -70,7 +67,7 @@ type Tables interface {
 	Collect(chan<- prometheus.Metric)
 }
 
-// Replicas is the part of an open Tables that takes part in moves and elections. Tables learn their roles and
+// Replicas is the part of the open Tables that takes part in moves and elections. Tables learn their roles and
 // splits from the topology, so the node only asks them before it reports progress to the cluster.
 // The methods may be called concurrently.
 type Replicas interface {

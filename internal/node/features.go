@@ -12,6 +12,8 @@ import (
 	ckhttp "github.com/skshohagmiah/clusterkit/http"
 	"github.com/skshohagmiah/clusterkit/internal/attach"
 	"github.com/skshohagmiah/clusterkit/internal/topology"
+	"github.com/skshohagmiah/clusterkit/internal/transport/mesh"
+	"github.com/skshohagmiah/clusterkit/internal/transport/peer"
 	"github.com/skshohagmiah/clusterkit/internal/transport/pool"
 	"github.com/skshohagmiah/clusterkit/raftstore/fsm"
 	"github.com/skshohagmiah/clusterkit/raftstore/propose"
@@ -148,6 +150,20 @@ func (h featureHost) AttachStore(s attach.Store) (*ownership.Manager, error) {
 		return nil, topology.ErrConflict
 	}
 	return &h.Ownership, nil
+}
+
+// AttachWorkloads implements attach.Node.
+func (h featureHost) AttachWorkloads(create func(attach.WorkloadHost) attach.Workloads) attach.Workloads {
+	return h.Workloads.Attach(func() attach.Workloads {
+		return create(attach.WorkloadHost{
+			NodeID: h.config.NodeID, ForwardOnly: h.config.ForwardOnly, Lifetime: h.ctx, Ownership: &h.Ownership,
+			Requests: &h.mount.Requests, Policy: h.ports.HTTPAccess().Policy,
+			Dial: func(ctx context.Context, nodeID string) (net.Conn, error) {
+				return h.DialStream(ctx, nodeID, mesh.RouteProtocol)
+			},
+			MaxConns: peer.DefaultRoutes(), TracerProvider: h.config.TracerProvider, Logger: h.logger,
+		})
+	})
 }
 
 // Tables implements attach.Node.

@@ -6,8 +6,6 @@ import (
 	"time"
 
 	"github.com/skshohagmiah/clusterkit/hooks/inflight"
-	"github.com/skshohagmiah/clusterkit/hooks/ownership"
-	"github.com/skshohagmiah/clusterkit/hooks/quiesce"
 	"github.com/skshohagmiah/clusterkit/internal/util/wakeup"
 )
 
@@ -89,13 +87,13 @@ func (c *stopClock) beginWithdrawal(period time.Duration) time.Time {
 
 // moveLimits returns the time that a move may give the jobs and requests of its partition. In a stop, the caller's
 // time replaces the default grace period.
-func (c *stopClock) moveLimits() ownership.Limits {
+func (c *stopClock) moveLimits() inflight.Limits {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if !c.isRunning {
-		return ownership.Limits{DefaultGrace: inflight.DefaultGracePeriod}
+		return inflight.Limits{DefaultGrace: inflight.DefaultGracePeriod}
 	}
-	limits := ownership.Limits{DefaultGrace: quiesce.Never, Withdrawal: c.withdrawal}
+	limits := inflight.Limits{DefaultGrace: inflight.NoLimit, Withdrawal: c.withdrawal}
 	if !c.deadline.IsZero() {
 		limits.Deadline = c.deadline.Add(-c.reserve)
 	}
@@ -103,9 +101,9 @@ func (c *stopClock) moveLimits() ownership.Limits {
 }
 
 // finalLimits returns the limits for the partitions that no move has taken.
-func (c *stopClock) finalLimits() func() ownership.Limits {
+func (c *stopClock) finalLimits() func() inflight.Limits {
 	earliest := time.Now().Add(minReleasePeriod)
-	return func() ownership.Limits {
+	return func() inflight.Limits {
 		limits := c.moveLimits()
 		if !limits.Deadline.IsZero() && limits.Deadline.Before(earliest) {
 			limits.Deadline = earliest
@@ -119,7 +117,7 @@ func (c *stopClock) drainPeriod() time.Duration {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if c.deadline.IsZero() {
-		return quiesce.Never
+		return inflight.NoLimit
 	}
 	return max(time.Until(c.deadline)-c.reserve/2, minDrainPeriod)
 }

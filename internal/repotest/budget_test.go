@@ -1,6 +1,8 @@
 package repotest
 
 import (
+	"go/scanner"
+	"go/token"
 	"maps"
 	"os"
 	"os/exec"
@@ -16,8 +18,8 @@ const coreProgramPath = "bench/footprint/owners/main.go"
 // The core is what that program links, so every user compiles and ships it. These two constants are its budget.
 // A commit that changes either must say why the code cannot live in an optional package, such as replica.
 const (
-	// coreLineBudget limits the lines of our source files in the core, with comments and blank lines.
-	coreLineBudget = 67_922
+	// coreLineBudget limits our lines of code in the core. Comments and blank lines are free; see countCodeLines.
+	coreLineBudget = 47_200
 	// coreListPath names the file that lists the other modules and our packages in the core, one on each line.
 	coreListPath = "internal/repotest/testdata/core.txt"
 )
@@ -25,7 +27,7 @@ const (
 func TestCore_StaysWithinItsBudget(t *testing.T) {
 	t.Parallel()
 	core := measureProgram(t, readText(t, coreProgramPath))
-	t.Logf("the core has %d of our lines, and a budget of %d", core.lines, coreLineBudget)
+	t.Logf("the core has %d lines of our code, and a budget of %d", core.lines, coreLineBudget)
 	if core.lines > coreLineBudget {
 		t.Errorf("the core exceeds its budget by %d lines: move code to an optional package, "+
 			"or raise coreLineBudget and give the reason in the commit", core.lines-coreLineBudget)
@@ -55,10 +57,45 @@ func TestCore_MeasurementFollowsImports(t *testing.T) {
 	}
 }
 
+func TestCore_BudgetCountsOnlyCode(t *testing.T) {
+	t.Parallel()
+	for source, want := range map[string]int{
+		"package p\n\nvar a int\n":                   2,
+		"// A comment.\npackage p // Another.\n":     1,
+		"/* Two\nlines. */\npackage p\n":             1,
+		"package p\nvar a /* Two\nlines. */ int\n":   3,
+		"package p\nvar s = `\n// no comment\n\n`\n": 5,
+	} {
+		if got := countCodeLines(source); got != want {
+			t.Errorf("%q has %d lines of code, want %d", source, got, want)
+		}
+	}
+}
+
+// countCodeLines returns the number of lines that have a token other than a comment.
+func countCodeLines(source string) int {
+	file := token.NewFileSet().AddFile("", -1, len(source))
+	var tokens scanner.Scanner
+	tokens.Init(file, []byte(source), nil, 0)
+	lines := make(map[int]bool)
+	for {
+		position, kind, text := tokens.Scan()
+		if kind == token.EOF {
+			return len(lines)
+		}
+		if kind == token.SEMICOLON { // The scanner inserts one at the end of a line, or in the comment that follows.
+			continue
+		}
+		for i := range 1 + strings.Count(text, "\n") {
+			lines[file.Line(position)+i] = true
+		}
+	}
+}
+
 // footprint is what a program links besides the standard library.
 type footprint struct {
 	parts []string // sorted, such as "module go.etcd.io/bbolt" and "package ./gossip"
-	lines int      // of our packages
+	lines int      // of code, in our packages
 }
 
 // measureProgram returns the footprint of a main package. It assumes linux/amd64, so that all machines agree.
@@ -79,7 +116,7 @@ func measureProgram(t *testing.T, source string) footprint {
 		default:
 			parts["package ."+strings.TrimPrefix(path, modulePath)] = true
 			for _, name := range pkg.GoFiles {
-				lines += strings.Count(readText(t, filepath.Join(pkg.Dir, name)), "\n")
+				lines += countCodeLines(readText(t, filepath.Join(pkg.Dir, name)))
 			}
 		}
 	}

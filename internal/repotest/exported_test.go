@@ -11,7 +11,7 @@ import (
 
 // publicPackages are the packages that programs import, by the path that follows modulePath.
 var publicPackages = []string{
-	"", "/cache", "/client", "/clustertest", "/http/api", "/ring", "/statefulset", "/store", "/topology",
+	"", "/cache", "/client", "/clustertest", "/http/api", "/ring", "/statefulset", "/store", "/topology", "/workload",
 	"/replica", "/replica/lock", "/replica/statemachine", "/replica/statemachine/machinetest", "/replica/tableapi",
 }
 

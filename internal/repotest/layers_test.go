@@ -34,7 +34,7 @@ var layers = []layer{
 	{name: "programs and optional features", avoids: "internal/node", rows: []string{
 		"cmd/clusterkit/...  adapters/...",
 		"replica/lock  replica/statemachine",
-		"replica  cache  store  statefulset", // A program with only caches does not link pebble.
+		"replica  cache  store  statefulset  workload", // A program with only caches does not link pebble.
 		"internal/pod  internal/storebackup",
 	}},
 	{name: "node", rows: []string{
@@ -46,12 +46,18 @@ var layers = []layer{
 	// Each of these drives several components. internal/node gives it those, and runs its loops.
 	{name: "loops", rows: []string{
 		"raftstore/leadership  raftstore/operator  hooks/report",
-		"raftstore/propose  hooks/publish  hooks/workloads  http/mount  internal/status/lifecycle",
-		"rebalance/monitor  http/route  internal/status/failover/timing  internal/transport/mesh",
+		"raftstore/propose  hooks/publish  http/mount  internal/status/lifecycle",
+		"rebalance/monitor  internal/status/failover/timing  internal/transport/mesh",
 		"internal/config",
 	}},
 
-	// Tables reach their node only through internal/attach. A client runs only their calls.
+	// Routes, jobs and tables reach their node only through internal/attach.
+	{name: "routes and jobs", dir: "workload/internal", avoids: components, rows: []string{
+		"route",
+		"hold",
+	}},
+
+	// A client runs only the calls of tables.
 	{name: "tables: services", dir: "replica/internal", avoids: components, rows: []string{
 		"service",
 	}},
@@ -115,7 +121,7 @@ var layers = []layer{
 	}},
 	{name: "decisions", pure: true, rows: []string{
 		"rebalance/placement  rebalance/primaries  replica/lock/internal/queue",
-		"raftstore/admission  raftstore/election  internal/node/membership  hooks/quiesce",
+		"raftstore/admission  raftstore/election  internal/node/membership  workload/internal/quiesce",
 		"raftstore/fsm",
 		"internal/topology  internal/outcome  http/api  replica/tableapi",
 		"topology  ring  ring/hashring",
@@ -125,7 +131,7 @@ var layers = []layer{
 
 const (
 	components = "gossip  raftstore  rebalance  hooks  http  raftstore/lease  internal/transport/peer"
-	publicAPI  = ".  cache  client  clustertest  http/api  ring  statefulset  store  topology  " +
+	publicAPI  = ".  cache  client  clustertest  http/api  ring  statefulset  store  topology  workload  " +
 		"replica  replica/lock  replica/statemachine/...  replica/tableapi"
 
 	// impure has the imports that bring I/O, randomness, logging or concurrency.
@@ -150,7 +156,7 @@ var owners = []owner{
 	// These belong to the application. The first two register handlers on its default mux.
 	{"expvar  net/http/pprof  go.opentelemetry.io/otel/sdk/...", "bench/...  examples/..."},
 	// Tracing is off unless an option sets a provider. A route starts no span, and only passes the provider on.
-	{"go.opentelemetry.io/otel", "http/route  bench/...  examples/..."},
+	{"go.opentelemetry.io/otel", "workload/internal/route  bench/...  examples/..."},
 
 	{"testing/...", "bench/...  examples/...  internal/lab/...  internal/testutil/...  clustertest  " +
 		"replica/statemachine/machinetest"},
@@ -206,7 +212,7 @@ func TestLayers_CatchEachKindOfViolation(t *testing.T) {
 		{"library", "hooks/a.go", `import "github.com/hashicorp/raft"`, "belongs to"},
 		{"debug handlers", "http/a.go", `import _ "net/http/pprof"`, "belongs to"},
 		{"testing", "http/a.go", `import "testing"`, "belongs to"},
-		{"unsafe", "http/route/a.go", `import "unsafe"`, "belongs to"},
+		{"unsafe", "http/mount/a.go", `import "unsafe"`, "belongs to"},
 		{"part of the node", "a.go", importOf("internal/node/join"), "belongs to"},
 		{"new package", "gossip/new/a.go", "var v int", "is in no layer"},
 		{"deleted package", "hooks/code.go", "", "has no package"},

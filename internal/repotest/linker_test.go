@@ -15,7 +15,9 @@ import (
 )
 
 // linkedPackages are those that a user's program imports.
-var linkedPackages = []string{"", "/replica", "/replica/statemachine", "/replica/lock", "/cache", "/store", "/client"}
+var linkedPackages = []string{
+	"", "/replica", "/replica/statemachine", "/replica/lock", "/cache", "/store", "/client", "/workload",
+}
 
 // methodLookup matches a function that may look up any method through reflection, in the linker's list of symbols.
 var methodLookup = regexp.MustCompile(`(?m)^(.+) <ReflectMethod> -> `)

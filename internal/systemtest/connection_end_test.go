@@ -21,6 +21,7 @@ import (
 	"github.com/skshohagmiah/clusterkit/internal/auth/clientauth"
 	"github.com/skshohagmiah/clusterkit/internal/testutil/bubble"
 	"github.com/skshohagmiah/clusterkit/internal/testutil/certstest"
+	"github.com/skshohagmiah/clusterkit/workload"
 )
 
 // mountAddr is the HTTPAddr of the first simulated host.
@@ -58,7 +59,8 @@ func TestWithdraw_EachResponseEndsItsConnection(t *testing.T) {
 			handlers[r.URL.Query().Get("do")](w)
 		})
 		mux.Handle("/local", slow)
-		mux.Handle("/routed", ck.Route("routed", func(r *http.Request) string { return r.URL.RawQuery }, slow))
+		mux.Handle("/routed", workload.Route(ck, "routed",
+			func(r *http.Request) string { return r.URL.RawQuery }, slow))
 		mux.HandleFunc("/upgrade", func(w http.ResponseWriter, _ *http.Request) {
 			w.Header().Set("Connection", "Upgrade")
 			w.WriteHeader(http.StatusSwitchingProtocols)
@@ -229,7 +231,7 @@ func TestHTTP10_RouteResetsBehindMiddlewareThatRecovers(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		var log warningLog
 		c := newOwnerCluster(t, 1, func(ck *clusterkit.ClusterKit) {
-			route := ck.Route("download", func(*http.Request) string { return "k" },
+			route := workload.Route(ck, "download", func(*http.Request) string { return "k" },
 				http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
 					fmt.Fprint(w, "a part")
 					w.(http.Flusher).Flush()

@@ -16,6 +16,7 @@ import (
 	"github.com/skshohagmiah/clusterkit/clustertest"
 	"github.com/skshohagmiah/clusterkit/internal/testutil/bubble"
 	"github.com/skshohagmiah/clusterkit/replica"
+	"github.com/skshohagmiah/clusterkit/workload"
 )
 
 // sidecar is a store that outlives its node, and can lose its data while the node runs.
@@ -300,7 +301,7 @@ func TestReportDataLoss_StopsRoutes(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		routes := map[string]http.Handler{}
 		c := newSidecarCluster(t, func(ck *clusterkit.ClusterKit, _ *sidecar) {
-			routes[ck.GetMyNodeID()] = ck.Route("get", queryKey, http.NotFoundHandler())
+			routes[ck.GetMyNodeID()] = workload.Route(ck, "get", queryKey, http.NotFoundHandler())
 		})
 		target := "/?key=" + c.keyOwnedBy(1)
 		call := func() int {
@@ -366,7 +367,7 @@ func TestReportDataLoss_EndsJobsAndDemotesTheStoreImmediately(t *testing.T) {
 				}
 				return own.checkMarker(ctx, ck)
 			})
-			ck.RunOnPrimary("job", func(ctx context.Context, _ int, _ clusterkit.FencingToken) error {
+			workload.RunOnPrimary(ck, "job", func(ctx context.Context, _ int, _ clusterkit.FencingToken) error {
 				if isObserved {
 					jobs.Add(1)
 					defer jobs.Add(-1)

@@ -18,6 +18,7 @@ import (
 	"github.com/skshohagmiah/clusterkit/replica"
 	"github.com/skshohagmiah/clusterkit/replica/lock"
 	"github.com/skshohagmiah/clusterkit/topology"
+	"github.com/skshohagmiah/clusterkit/workload"
 )
 
 // awaitCondition polls until condition holds, for two minutes of virtual time.
@@ -54,17 +55,18 @@ func TestForwardOnly_WebPodsComeAndGoWithoutMoves(t *testing.T) {
 		// The web pods declare neither the table, nor the hook, nor the job.
 		c := newOwnerCluster(t, workers+1, func(ck *clusterkit.ClusterKit) {
 			if ck.GetMyNodeID() >= nodeID(web) {
-				ck.Mount(ck.Route("test", queryKey, nil))
+				ck.Mount(workload.Route(ck, "test", queryKey, nil))
 				return
 			}
 			table := replica.New[int](ck, "visits", replica.Options{})
 			slowCopies(new(atomic.Int64))(ck)
-			ck.RunOnPrimary("work", func(context.Context, int, clusterkit.FencingToken) error { return nil })
-			ck.Mount(ck.Route("test", queryKey, http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-				if err := table.Set(r.Context(), queryKey(r), 1); err != nil {
-					http.Error(w, err.Error(), http.StatusInternalServerError)
-				}
-			})))
+			workload.RunOnPrimary(ck, "work", func(context.Context, int, clusterkit.FencingToken) error { return nil })
+			ck.Mount(workload.Route(ck, "test", queryKey,
+				http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+					if err := table.Set(r.Context(), queryKey(r), 1); err != nil {
+						http.Error(w, err.Error(), http.StatusInternalServerError)
+					}
+				})))
 		}, func(i int, o *clusterkit.Options) { o.ForwardOnly, o.NonVoter = i >= web, i >= web })
 		var calls atomic.Int64
 		stop := repeat(1, func() {

@@ -21,6 +21,7 @@ import (
 	"github.com/skshohagmiah/clusterkit/replica"
 	"github.com/skshohagmiah/clusterkit/replica/lock"
 	"github.com/skshohagmiah/clusterkit/topology"
+	"github.com/skshohagmiah/clusterkit/workload"
 )
 
 // workFor is a handler that reads the body, and works for the duration in the query parameter "for".
@@ -76,7 +77,7 @@ func TestMount_RequestKeepsEveryServiceUntilItEnds(t *testing.T) {
 						func(context.Context, string) (int, error) { return 1, nil })
 					table, locks := replica.New[int](ck, "table", replica.Options{}), lock.New(ck, "locks")
 					mux := http.NewServeMux()
-					mux.Handle("/routed", ck.Route("routed", queryKey, http.NotFoundHandler()))
+					mux.Handle("/routed", workload.Route(ck, "routed", queryKey, http.NotFoundHandler()))
 					mux.HandleFunc("/work", func(_ http.ResponseWriter, r *http.Request) {
 						close(entered)
 						time.Sleep(test.work)
@@ -112,7 +113,7 @@ func TestMount_RequestCallsItsOwnAddressRepeatedlyDuringAStop(t *testing.T) {
 		c = newOwnerCluster(t, 3, func(ck *clusterkit.ClusterKit) {
 			mux := http.NewServeMux()
 			inner := func(w http.ResponseWriter, r *http.Request) { workFor(ck, w, r) }
-			mux.Handle("/inner", ck.Route("inner", queryKey, http.HandlerFunc(inner)))
+			mux.Handle("/inner", workload.Route(ck, "inner", queryKey, http.HandlerFunc(inner)))
 			mux.HandleFunc("/outer", func(http.ResponseWriter, *http.Request) {
 				for range 5 {
 					wantReply(t, c.send(1, "GET /inner?for=1s&key="+c.keyOn(0), ""), 200, "node-0")
@@ -232,9 +233,10 @@ func TestRoute_RollingRestartFailsNoLongRequest(t *testing.T) {
 		t.Run(fmt.Sprint("replicas ", replicas), func(t *testing.T) {
 			bubble.Test(t, func(t *testing.T) {
 				c := newOwnerCluster(t, 3, func(ck *clusterkit.ClusterKit) {
-					ck.Mount(ck.Route("work", queryKey, http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-						workFor(ck, w, r)
-					})))
+					ck.Mount(workload.Route(ck, "work", queryKey,
+						http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+							workFor(ck, w, r)
+						})))
 				}, withReplicas(replicas), withoutStorage)
 				var restarting atomic.Int32
 				stop := repeat(24, func() {
@@ -319,8 +321,8 @@ func TestRoute_NestedCallsSurviveARollingRestart(t *testing.T) {
 							w.WriteHeader(max(c.send(0, call(queryKey(r)), "").status, 200))
 						}
 					}
-					mux.Handle("/inner", ck.Route("inner", queryKey, http.HandlerFunc(inner)))
-					mux.Handle("/outer", ck.Route("outer", queryKey, http.HandlerFunc(outer)))
+					mux.Handle("/inner", workload.Route(ck, "inner", queryKey, http.HandlerFunc(inner)))
+					mux.Handle("/outer", workload.Route(ck, "outer", queryKey, http.HandlerFunc(outer)))
 					ck.Mount(mux)
 				})
 				stop := repeat(12, func() {
@@ -395,11 +397,11 @@ func TestWorkloadOptions_PanicWhenMisused(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		ck := newOwnerCluster(t, 1, noSetup).Node(0)
 		for text, declare := range map[string]func(){
-			"WithHashTags does not apply to Mount": func() { ck.Mount(handler, clusterkit.WithHashTags()) },
+			"WithHashTags does not apply to Mount": func() { ck.Mount(handler, workload.WithHashTags()) },
 			"WithStreamGracePeriod does not apply": func() {
-				ck.Singleton("a", job, clusterkit.WithStreamGracePeriod(1))
+				workload.Singleton(ck, "a", job, clusterkit.WithStreamGracePeriod(1))
 			},
-			"use a positive one": func() { ck.Route("a", queryKey, handler, clusterkit.WithGracePeriod(0)) },
+			"use a positive one": func() { workload.Route(ck, "a", queryKey, handler, clusterkit.WithGracePeriod(0)) },
 		} {
 			func() {
 				defer func() {

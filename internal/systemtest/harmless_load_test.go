@@ -11,6 +11,7 @@ import (
 
 	"github.com/skshohagmiah/clusterkit"
 	"github.com/skshohagmiah/clusterkit/internal/testutil/bubble"
+	"github.com/skshohagmiah/clusterkit/workload"
 )
 
 // Each partition has one client, which waits for a response before it sends again. The slow node therefore serves the
@@ -29,7 +30,7 @@ func TestBalanceByLoad_GivesASaturatedNodeNoRoles(t *testing.T) {
 				time.Sleep(cost)
 				<-core
 			}
-			routes.Store(ck.GetMyNodeID(), ck.Route("work", queryKey, http.HandlerFunc(work)))
+			routes.Store(ck.GetMyNodeID(), workload.Route(ck, "work", queryKey, http.HandlerFunc(work)))
 		}, func(_ int, o *clusterkit.Options) { o.Config.PartitionCount = 16 })
 		before, keys := c.Node(0).Snapshot(), make(map[int]string)
 		for n := 0; len(keys) < len(before.Partitions); n++ {
@@ -73,7 +74,7 @@ func TestBalanceByLoad_TellsAQueueFromLongPolls(t *testing.T) {
 						time.Sleep(400 * time.Millisecond)
 						<-core
 					}
-					routes.Store(ck.GetMyNodeID(), ck.Route("work", queryKey, http.HandlerFunc(work)))
+					routes.Store(ck.GetMyNodeID(), workload.Route(ck, "work", queryKey, http.HandlerFunc(work)))
 				}, func(_ int, o *clusterkit.Options) { o.Config.PartitionCount = 16 })
 				route, _ := routes.Load(nodeID(1))
 				var clients sync.WaitGroup

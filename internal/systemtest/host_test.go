@@ -24,6 +24,7 @@ import (
 	"github.com/skshohagmiah/clusterkit/internal/testutil/bubble"
 	"github.com/skshohagmiah/clusterkit/internal/testutil/simnet"
 	"github.com/skshohagmiah/clusterkit/replica"
+	"github.com/skshohagmiah/clusterkit/workload"
 )
 
 // stalledPipe blocks every write until its context is done.
@@ -68,7 +69,7 @@ func TestStalledLog_DelaysTheEndOfANodeByAtMostASecond(t *testing.T) {
 			adjust: func(o *clusterkit.Options) { o.Bootstrap, o.JoinAddr = false, "10.0.0.2:8080" }, live: run,
 		},
 		"Run with a stop that is not graceful": {live: func(ck *clusterkit.ClusterKit) error {
-			ck.Singleton("stuck", func(context.Context, clusterkit.FencingToken) error {
+			workload.Singleton(ck, "stuck", func(context.Context, clusterkit.FencingToken) error {
 				time.Sleep(10 * time.Minute)
 				return nil
 			})

@@ -15,6 +15,7 @@ import (
 	"github.com/skshohagmiah/clusterkit/internal/attach"
 	"github.com/skshohagmiah/clusterkit/internal/testutil/bubble"
 	"github.com/skshohagmiah/clusterkit/replica"
+	"github.com/skshohagmiah/clusterkit/workload"
 )
 
 // jobStart describes the start of a singleton.
@@ -31,7 +32,7 @@ func (c ownerCluster) declareSingleton(
 	name := c.keyOn(1)
 	starts := make(chan jobStart, 100)
 	for i := range c.Len() {
-		c.Node(i).Singleton(name, func(ctx context.Context, token clusterkit.FencingToken) error {
+		workload.Singleton(c.Node(i), name, func(ctx context.Context, token clusterkit.FencingToken) error {
 			starts <- jobStart{node: i, epoch: token.Epoch}
 			return job(ctx, i)
 		}, options...)
@@ -167,7 +168,7 @@ func TestSingleton_RestartsWithBackoffUntilItSucceeds(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		calls := make(chan time.Time, 100)
 		c := newOwnerCluster(t, 1, func(ck *clusterkit.ClusterKit) {
-			ck.Singleton("flaky", func(context.Context, clusterkit.FencingToken) error {
+			workload.Singleton(ck, "flaky", func(context.Context, clusterkit.FencingToken) error {
 				calls <- time.Now()
 				switch len(calls) {
 				case 1, 2:
@@ -200,7 +201,7 @@ func TestSingleton_StopWaitsWithoutASuccessor(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		var finished atomic.Int32
 		c := newOwnerCluster(t, 1, func(ck *clusterkit.ClusterKit) {
-			ck.Singleton("slow", func(ctx context.Context, _ clusterkit.FencingToken) error {
+			workload.Singleton(ck, "slow", func(ctx context.Context, _ clusterkit.FencingToken) error {
 				<-ctx.Done()
 				time.Sleep(2 * time.Second)
 				finished.Add(1)
@@ -219,7 +220,7 @@ func TestSingleton_StatusNamesItsNode(t *testing.T) {
 		c := newOwnerCluster(t, 3, noSetup)
 		name := c.keyOn(1)
 		for i, want := range []string{"declare it on every node, such as node-1", `,"node":"node-1"}]`} {
-			c.Node(i).Singleton(name, func(context.Context, clusterkit.FencingToken) error { return nil })
+			workload.Singleton(c.Node(i), name, func(context.Context, clusterkit.FencingToken) error { return nil })
 			eventually(t, "the declaration", func() bool {
 				return raftState(c.Node(2)).Node(nodeID(i)).Workloads != nil
 			})
@@ -234,20 +235,21 @@ func TestRunOnPrimary_CoversEachKeyOnceThroughSplitAndRestart(t *testing.T) {
 		var overlaps overlapDetector
 		var running, calls atomic.Int32
 		c := newOwnerCluster(t, 3, func(ck *clusterkit.ClusterKit) {
-			ck.RunOnPrimary("indexer", func(ctx context.Context, partition int, token clusterkit.FencingToken) error {
-				if token.Partition != partition || token.Epoch == 0 {
-					t.Errorf("partition %d has the token %+v", partition, token)
-				}
-				call := fmt.Sprint("call ", calls.Add(1))
-				for part := partition; part < finalCount; part += len(ck.Snapshot().Partitions) {
-					defer overlaps.enter(t, fmt.Sprint("partition ", part), call)()
-				}
-				running.Add(1)
-				<-ctx.Done()
-				running.Add(-1)
-				time.Sleep(time.Second)
-				return ctx.Err()
-			})
+			workload.RunOnPrimary(ck, "indexer",
+				func(ctx context.Context, partition int, token clusterkit.FencingToken) error {
+					if token.Partition != partition || token.Epoch == 0 {
+						t.Errorf("partition %d has the token %+v", partition, token)
+					}
+					call := fmt.Sprint("call ", calls.Add(1))
+					for part := partition; part < finalCount; part += len(ck.Snapshot().Partitions) {
+						defer overlaps.enter(t, fmt.Sprint("partition ", part), call)()
+					}
+					running.Add(1)
+					<-ctx.Done()
+					running.Add(-1)
+					time.Sleep(time.Second)
+					return ctx.Err()
+				})
 		})
 		eventually(t, "a job in each partition", func() bool { return running.Load() == finalCount/2 })
 		if err := c.Node(0).Admin().SplitPartitions(t.Context(), finalCount); err != nil {
@@ -301,10 +303,11 @@ func TestSplit_LetsJobsSaveBeforeAnyStoreIsDemoted(t *testing.T) {
 				saved.Add(1)
 				return nil
 			}
-			ck.RunOnPrimary("saver", func(ctx context.Context, partition int, _ clusterkit.FencingToken) error {
-				return saveAfter(ctx, time.Duration(partition)*400*time.Millisecond)
-			})
-			ck.Singleton("reporter", func(ctx context.Context, _ clusterkit.FencingToken) error {
+			workload.RunOnPrimary(ck, "saver",
+				func(ctx context.Context, partition int, _ clusterkit.FencingToken) error {
+					return saveAfter(ctx, time.Duration(partition)*400*time.Millisecond)
+				})
+			workload.Singleton(ck, "reporter", func(ctx context.Context, _ clusterkit.FencingToken) error {
 				return saveAfter(ctx, 3*time.Second)
 			})
 		})
@@ -330,7 +333,7 @@ func TestSplit_ServesRequestsWhileItWaitsForAHangingJob(t *testing.T) {
 					t.Error("the split has canceled a request")
 				}
 			}
-			ck.Mount(ck.Route("work", queryKey, http.HandlerFunc(serve)))
+			ck.Mount(workload.Route(ck, "work", queryKey, http.HandlerFunc(serve)))
 		})
 		_, starts := c.declareSingleton(func(context.Context, int) error {
 			<-t.Context().Done()
@@ -397,16 +400,18 @@ func TestShutdown_RemainingJobsSaveDuringWithdrawAndReportTheirErrors(t *testing
 				var isStopping atomic.Bool
 				c := newOwnerCluster(t, 3, func(ck *clusterkit.ClusterKit) {
 					states := replica.New[int](ck, "states", replica.Options{})
-					ck.RunOnPrimary("save", func(ctx context.Context, partition int, _ clusterkit.FencingToken) error {
-						if <-ctx.Done(); !isStopping.Load() {
-							return nil
-						}
-						if err := states.Set(context.WithoutCancel(ctx), fmt.Sprint(partition), 1); err != nil {
-							t.Errorf("the job of partition %d cannot save: %v", partition, err)
-						}
-						return tc.result(ctx)
-					})
-					ck.Mount(ck.Route("echo", func(*http.Request) string { return "k" }, http.NotFoundHandler()))
+					workload.RunOnPrimary(ck, "save",
+						func(ctx context.Context, partition int, _ clusterkit.FencingToken) error {
+							if <-ctx.Done(); !isStopping.Load() {
+								return nil
+							}
+							if err := states.Set(context.WithoutCancel(ctx), fmt.Sprint(partition), 1); err != nil {
+								t.Errorf("the job of partition %d cannot save: %v", partition, err)
+							}
+							return tc.result(ctx)
+						})
+					ck.Mount(workload.Route(ck, "echo",
+						func(*http.Request) string { return "k" }, http.NotFoundHandler()))
 				}, func(_ int, o *clusterkit.Options) { o.Withdraw = 4 * time.Second })
 				isStopping.Store(true)
 				var stops sync.WaitGroup
@@ -422,6 +427,42 @@ func TestShutdown_RemainingJobsSaveDuringWithdrawAndReportTheirErrors(t *testing
 				if errs[0] != nil || !errors.Is(errs[2], tc.want) ||
 					errors.Is(errs[2], clusterkit.ErrShutdownIncomplete) != (tc.want != nil) {
 					t.Errorf("the stops returned %v, want nil from the first node and %v from the last", errs, tc.want)
+				}
+			})
+		})
+	}
+}
+
+// The first declaration attaches package workload to the node, and may come after the stop has canceled the jobs.
+func TestSingleton_DoesNotBeginOnAStoppingNode(t *testing.T) {
+	for name, tc := range map[string]struct{ hasRoute, isStopping bool }{
+		"first declaration on a running node":  {},
+		"first declaration on a stopping node": {isStopping: true},
+		"later declaration on a stopping node": {hasRoute: true, isStopping: true},
+	} {
+		t.Run(name, func(t *testing.T) {
+			bubble.Test(t, func(t *testing.T) {
+				c := newOwnerCluster(t, 1, func(ck *clusterkit.ClusterKit) {
+					if tc.hasRoute {
+						workload.Route(ck, "rooms", queryKey, http.NotFoundHandler())
+					}
+				}, func(_ int, o *clusterkit.Options) { o.Withdraw = 4 * time.Second })
+				node := c.Node(0)
+				var stop sync.WaitGroup
+				defer stop.Wait()
+				if tc.isStopping {
+					stop.Go(func() { must(t, node.Shutdown(t.Context())) })
+				}
+				time.Sleep(time.Second) // A stopping node is now withdrawing.
+
+				var hasBegun atomic.Bool
+				workload.Singleton(node, "late", func(context.Context, clusterkit.FencingToken) error {
+					hasBegun.Store(true)
+					return nil
+				})
+				time.Sleep(2 * time.Second)
+				if want := !tc.isStopping; hasBegun.Load() != want {
+					t.Errorf("the job has begun: %v, want %v", hasBegun.Load(), want)
 				}
 			})
 		})

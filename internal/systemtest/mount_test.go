@@ -11,6 +11,7 @@ import (
 	"github.com/skshohagmiah/clusterkit"
 	"github.com/skshohagmiah/clusterkit/internal/testutil/bubble"
 	"github.com/skshohagmiah/clusterkit/replica"
+	"github.com/skshohagmiah/clusterkit/workload"
 )
 
 func TestMount_EndpointsKeepTheirPathsAndAuthorization(t *testing.T) {
@@ -127,7 +128,7 @@ func TestMount_RemovesTheFilesOfMultipartForms(t *testing.T) {
 		c := newOwnerCluster(t, 1, func(ck *clusterkit.ClusterKit) {
 			mux := http.NewServeMux()
 			mux.Handle("/mounted", upload)
-			mux.Handle("/routed", ck.Route("upload", queryKey, upload))
+			mux.Handle("/routed", workload.Route(ck, "upload", queryKey, upload))
 			ck.Mount(mux)
 		})
 		for _, target := range []string{"/mounted", "/routed?key=a"} {

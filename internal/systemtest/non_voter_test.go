@@ -11,6 +11,7 @@ import (
 
 	"github.com/skshohagmiah/clusterkit"
 	"github.com/skshohagmiah/clusterkit/internal/testutil/bubble"
+	"github.com/skshohagmiah/clusterkit/workload"
 )
 
 // voters returns the IDs of the voters that node i knows, in order.
@@ -46,7 +47,7 @@ func (c ownerCluster) awaitVoters(nodes ...int) {
 }
 
 func mountRoute(ck *clusterkit.ClusterKit) {
-	ck.Mount(ck.Route("test", queryKey, http.HandlerFunc(func(http.ResponseWriter, *http.Request) {})))
+	ck.Mount(workload.Route(ck, "test", queryKey, http.HandlerFunc(func(http.ResponseWriter, *http.Request) {})))
 }
 
 func TestNonVoter_ClusterSurvivesTheLossOfAllSpotNodes(t *testing.T) {

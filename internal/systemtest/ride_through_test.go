@@ -14,6 +14,7 @@ import (
 	"github.com/skshohagmiah/clusterkit/clustertest"
 	"github.com/skshohagmiah/clusterkit/internal/testutil/bubble"
 	"github.com/skshohagmiah/clusterkit/replica/lock"
+	"github.com/skshohagmiah/clusterkit/workload"
 )
 
 func withoutRideThrough(_ int, o *clusterkit.Options) { o.Failover.RideThrough = -1 }
@@ -67,11 +68,11 @@ func newWorkCluster(t *testing.T, rideThrough time.Duration, options ...clustert
 	c.ownerCluster = newOwnerCluster(t, 5, func(ck *clusterkit.ClusterKit) {
 		id := ck.GetMyNodeID()
 		c.locks[id] = lock.New(ck, "locks")
-		ck.RunOnPrimary("work", func(ctx context.Context, _ int, token clusterkit.FencingToken) error {
+		workload.RunOnPrimary(ck, "work", func(ctx context.Context, _ int, token clusterkit.FencingToken) error {
 			c.log.run(ctx, id, token.PartitionID)
 			return nil
 		})
-		ck.Mount(ck.Route("test", queryKey, http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		ck.Mount(workload.Route(ck, "test", queryKey, http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 			w.Header().Set("Content-Type", "text/event-stream")
 			fmt.Fprintln(w, id)
 			if r.URL.Path == "/stream" {
@@ -270,7 +271,7 @@ func TestFailover_LeavesTheRolesOfHealthyNodesInPlace(t *testing.T) {
 	manyPartitions := func(_ int, o *clusterkit.Options) { o.Config.PartitionCount = 32 }
 	bubble.Test(t, func(t *testing.T) {
 		c := newOwnerCluster(t, 5, func(ck *clusterkit.ClusterKit) {
-			ck.Route("test", queryKey, http.NotFoundHandler())
+			workload.Route(ck, "test", queryKey, http.NotFoundHandler())
 		}, withReplicas(2), manyPartitions)
 		time.Sleep(15 * time.Second)
 		before := c.Node(0).Snapshot()

@@ -18,6 +18,7 @@ import (
 	"github.com/skshohagmiah/clusterkit/replica"
 	"github.com/skshohagmiah/clusterkit/replica/lock"
 	"github.com/skshohagmiah/clusterkit/topology"
+	"github.com/skshohagmiah/clusterkit/workload"
 )
 
 func TestWrite_NeverDeniesItsEffect(t *testing.T) {
@@ -96,11 +97,11 @@ func newRoleCluster(t *testing.T, nodes int, options ...clustertest.Option) *clu
 		s := &roleStore{t: t, ck: ck}
 		ck.OnTransition(func(context.Context, clusterkit.Transition) error { return nil })
 		ck.OnTransition(s.transition)
-		s.route = ck.Route("use", queryKey, http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) {
+		s.route = workload.Route(ck, "use", queryKey, http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) {
 			p, _ := ck.GetPartition(queryKey(r))
 			s.use("a request", p.Index)
 		}))
-		ck.RunOnPrimary("job", func(ctx context.Context, _ int, token clusterkit.FencingToken) error {
+		workload.RunOnPrimary(ck, "job", func(ctx context.Context, _ int, token clusterkit.FencingToken) error {
 			s.use("a job", token.Partition)
 			<-ctx.Done()
 			time.Sleep(50 * time.Millisecond)
@@ -219,11 +220,12 @@ func TestTransition_PromotionCallsRouteTableAndLock(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		c := clustertest.NewCluster(t, 3, func(ck *clusterkit.ClusterKit) any {
 			table, locks := replica.New[int](ck, "numbers", replica.Options{}), lock.New(ck, "locks")
-			route := ck.Route("write", queryKey, http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-				if err := ck.Write(r.Context(), queryKey(r), writeNothing); err != nil {
-					http.Error(w, err.Error(), http.StatusBadGateway)
-				}
-			}))
+			route := workload.Route(ck, "write", queryKey,
+				http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+					if err := ck.Write(r.Context(), queryKey(r), writeNothing); err != nil {
+						http.Error(w, err.Error(), http.StatusBadGateway)
+					}
+				}))
 			ck.OnTransition(func(ctx context.Context, tr clusterkit.Transition) error {
 				if tr.After != clusterkit.RolePrimary {
 					return nil

@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/skshohagmiah/clusterkit"
+	"github.com/skshohagmiah/clusterkit/workload"
 )
 
 // BenchmarkRoute measures a small request on loopback, including its client. Compare runs with benchstat.
@@ -34,7 +35,8 @@ func BenchmarkRoute(b *testing.B) {
 			b.Fatal(err)
 		}
 		mux := http.NewServeMux()
-		mux.Handle("/rooms/{room}", ck.Route("rooms", func(r *http.Request) string { return r.PathValue("room") },
+		mux.Handle("/rooms/{room}", workload.Route(ck, "rooms",
+			func(r *http.Request) string { return r.PathValue("room") },
 			http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 				_, _ = io.Copy(io.Discard, r.Body)
 				_, _ = io.WriteString(w, "hello")

@@ -15,6 +15,7 @@ import (
 
 	"github.com/skshohagmiah/clusterkit"
 	"github.com/skshohagmiah/clusterkit/internal/testutil/bubble"
+	"github.com/skshohagmiah/clusterkit/workload"
 )
 
 // servedCluster has three nodes with one route. Each serves it on a server of its own, with HTTP/1.1 and HTTP/2.
@@ -26,7 +27,7 @@ type servedCluster struct {
 func newServedCluster(t *testing.T, handler http.HandlerFunc) servedCluster {
 	routes := make(map[string]http.Handler)
 	c := newOwnerCluster(t, 3, func(ck *clusterkit.ClusterKit) {
-		routes[ck.GetMyNodeID()] = ck.Route("test", queryKey, handler)
+		routes[ck.GetMyNodeID()] = workload.Route(ck, "test", queryKey, handler)
 	})
 	for i := range c.Len() {
 		listener, err := c.Network(i).Listen(fmt.Sprintf("10.0.0.%d:80", i+1))

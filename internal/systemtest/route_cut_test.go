@@ -11,6 +11,7 @@ import (
 
 	"github.com/skshohagmiah/clusterkit"
 	"github.com/skshohagmiah/clusterkit/internal/testutil/bubble"
+	"github.com/skshohagmiah/clusterkit/workload"
 )
 
 // Nodes 1 and 2 keep their leases, so the topology never shows the fault.
@@ -39,7 +40,7 @@ func testCutLink(t *testing.T, cuts [][2]int) {
 	}
 	var routes sync.Map
 	c := newOwnerCluster(t, 3, func(ck *clusterkit.ClusterKit) {
-		route := ck.Route("test", queryKey, http.HandlerFunc(serve))
+		route := workload.Route(ck, "test", queryKey, http.HandlerFunc(serve))
 		routes.Store(ck.GetMyNodeID(), route)
 		ck.Mount(route)
 	})

@@ -17,6 +17,7 @@ import (
 	"github.com/skshohagmiah/clusterkit"
 	"github.com/skshohagmiah/clusterkit/internal/testutil/bubble"
 	"github.com/skshohagmiah/clusterkit/internal/testutil/certstest"
+	"github.com/skshohagmiah/clusterkit/workload"
 )
 
 func TestRoute_WorksBehindMiddleware(t *testing.T) {
@@ -48,11 +49,12 @@ func TestRoute_WorksBehindMiddleware(t *testing.T) {
 	}
 	bubble.Test(t, func(t *testing.T) {
 		c := newOwnerCluster(t, 2, func(ck *clusterkit.ClusterKit) {
-			route := ck.Route("form", queryKey, http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-				w.Header().Set("Cache-Control", "private")
-				w.Header().Add("Set-Cookie", "b=2")
-				fmt.Fprint(w, r.FormValue("text"), r.PathValue("id"))
-			}))
+			route := workload.Route(ck, "form", queryKey,
+				http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+					w.Header().Set("Cache-Control", "private")
+					w.Header().Add("Set-Cookie", "b=2")
+					fmt.Fprint(w, r.FormValue("text"), r.PathValue("id"))
+				}))
 			ck.Mount(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 				w.Header().Set("Cache-Control", "public")
 				w.Header().Set("Content-Type", "application/json")
@@ -79,9 +81,10 @@ func TestRoute_WorksBehindMiddleware(t *testing.T) {
 func TestRoute_PassesOnlyThePathValuesOfThePattern(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		c := newOwnerCluster(t, 2, func(ck *clusterkit.ClusterKit) {
-			route := ck.Route("files", queryKey, http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-				fmt.Fprintf(w, "%q %q %q", r.PathValue("tenant"), r.PathValue("*"), r.PathValue("other"))
-			}))
+			route := workload.Route(ck, "files", queryKey,
+				http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+					fmt.Fprintf(w, "%q %q %q", r.PathValue("tenant"), r.PathValue("*"), r.PathValue("other"))
+				}))
 			mux := http.NewServeMux()
 			mux.HandleFunc("/{tenant}/", func(w http.ResponseWriter, r *http.Request) {
 				r.Pattern = "/files/*"
@@ -101,10 +104,11 @@ func TestRoute_PassesOnlyThePathValuesOfThePattern(t *testing.T) {
 func TestRoute_NodeAbortsAResponseThatMiddlewareWouldComplete(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		c := newOwnerCluster(t, 2, func(ck *clusterkit.ClusterKit) {
-			route := ck.Route("export", queryKey, http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
-				_, _ = w.Write(make([]byte, 100_000))
-				panic(http.ErrAbortHandler)
-			}))
+			route := workload.Route(ck, "export", queryKey,
+				http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
+					_, _ = w.Write(make([]byte, 100_000))
+					panic(http.ErrAbortHandler)
+				}))
 			ck.Mount(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 				defer func() { _ = recover() }()
 				route.ServeHTTP(struct{ http.ResponseWriter }{w}, r)
@@ -135,7 +139,7 @@ func TestRoute_HTTP2RequestsDoNotBlockEachOther(t *testing.T) {
 			size, _ := io.Copy(io.Discard, r.Body)
 			fmt.Fprint(w, r.Proto, " ", size)
 		}
-		routes = append(routes, ck.Route("count", queryKey, http.HandlerFunc(count)))
+		routes = append(routes, workload.Route(ck, "count", queryKey, http.HandlerFunc(count)))
 	}, longLease)
 	key := c.keyOn(1)
 	send := func(path string) {
@@ -171,7 +175,7 @@ func TestRoute_ForwardsOverTLSWithoutExposingTheNodeCertificate(t *testing.T) {
 			describe := func(w http.ResponseWriter, r *http.Request) {
 				fmt.Fprintf(w, "%s HTTP/%d TLS=%t", ck.GetMyNodeID(), r.ProtoMajor, r.TLS != nil)
 			}
-			routes = append(routes, ck.Route("describe", queryKey, http.HandlerFunc(describe)))
+			routes = append(routes, workload.Route(ck, "describe", queryKey, http.HandlerFunc(describe)))
 		}, func(i int, o *clusterkit.Options) {
 			o.Security = clusterkit.Security{
 				TLS: files.TLS(nodeID(i), clusterkit.HTTPSMutual), GossipKeys: [][]byte{make([]byte, 32)},
@@ -190,7 +194,7 @@ func TestRoute_ForwardsOverTLSWithoutExposingTheNodeCertificate(t *testing.T) {
 // newWrappedCluster mounts a route behind the usual logging middleware, whose writer has no Unwrap method.
 func newWrappedCluster(t *testing.T, handler http.HandlerFunc) ownerCluster {
 	return newOwnerCluster(t, 3, func(ck *clusterkit.ClusterKit) {
-		route := ck.Route("test", queryKey, handler, clusterkit.WithGracePeriod(time.Second))
+		route := workload.Route(ck, "test", queryKey, handler, clusterkit.WithGracePeriod(time.Second))
 		ck.Mount(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 			route.ServeHTTP(struct{ http.ResponseWriter }{w}, r)
 		}))
@@ -246,7 +250,7 @@ func TestRoute_WarnsOnceIfMiddlewareHidesTheConnection(t *testing.T) {
 	var log warningLog
 	var route http.Handler
 	newOwnerCluster(t, 1, func(ck *clusterkit.ClusterKit) {
-		route = ck.Route("test", queryKey, http.NotFoundHandler())
+		route = workload.Route(ck, "test", queryKey, http.NotFoundHandler())
 	}, func(_ int, o *clusterkit.Options) { o.Logger = slog.New(slog.NewTextHandler(&log, nil)) })
 	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if r.URL.Path == "/wrapped" {

@@ -16,6 +16,7 @@ import (
 	"github.com/skshohagmiah/clusterkit"
 	"github.com/skshohagmiah/clusterkit/internal/testutil/bubble"
 	"github.com/skshohagmiah/clusterkit/replica"
+	"github.com/skshohagmiah/clusterkit/workload"
 )
 
 // overlapDetector fails a test if two holders work on one key at the same time.
@@ -64,7 +65,7 @@ func TestRoute_RollingRestartAndSplitFailNoRequest(t *testing.T) {
 				}
 				_, _ = w.Write(body)
 			}
-			ck.Mount(ck.Route("store", queryKey, http.HandlerFunc(store)))
+			ck.Mount(workload.Route(ck, "store", queryKey, http.HandlerFunc(store)))
 		}, func(_ int, o *clusterkit.Options) { o.Config.ReplicationFactor = 2 })
 
 		// Like a load balancer, the clients send no new requests to the node that restarts.
@@ -219,7 +220,7 @@ func TestRoute_FollowsAFailover(t *testing.T) {
 				// With a ride-through, the isolated handler would run on, and only its response would be withheld.
 				c := newOwnerCluster(t, 3, func(ck *clusterkit.ClusterKit) {
 					serve := func(w http.ResponseWriter, r *http.Request) { handler(ck, w, r) }
-					ck.Mount(ck.Route("test", queryKey, http.HandlerFunc(serve)))
+					ck.Mount(workload.Route(ck, "test", queryKey, http.HandlerFunc(serve)))
 				}, withoutRideThrough)
 				query := "?key=" + c.keyOn(1)
 				pending := c.sendAsync(0, "GET /wait"+query, "")

@@ -16,16 +16,18 @@ import (
 
 	"github.com/skshohagmiah/clusterkit"
 	"github.com/skshohagmiah/clusterkit/internal/testutil/bubble"
+	"github.com/skshohagmiah/clusterkit/workload"
 )
 
 // The Timeout middleware of chi responds with 504 after a handler that has written nothing.
 func TestRoute_LeavesAnUnwrittenStatusToMiddleware(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		c := newOwnerCluster(t, 2, func(ck *clusterkit.ClusterKit) {
-			route := ck.Route("test", queryKey, http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-				w.Header().Set("Handler", "ran")
-				<-r.Context().Done()
-			}))
+			route := workload.Route(ck, "test", queryKey,
+				http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+					w.Header().Set("Handler", "ran")
+					<-r.Context().Done()
+				}))
 			ck.Mount(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 				ctx, cancel := context.WithTimeout(r.Context(), time.Second)
 				defer cancel()
@@ -129,7 +131,7 @@ func TestRoute_UnusualRequestIsNoFailureOfTheOwner(t *testing.T) {
 			describe := func(w http.ResponseWriter, r *http.Request) {
 				fmt.Fprint(w, r.Header.Get("User"), len(r.FormValue("text")))
 			}
-			routes = append(routes, ck.Route("test", queryKey, http.HandlerFunc(describe)))
+			routes = append(routes, workload.Route(ck, "test", queryKey, http.HandlerFunc(describe)))
 		})
 		for _, test := range tests {
 			r, recorder := httptest.NewRequest("POST", "/?key="+c.keyOn(1), nil), httptest.NewRecorder()
@@ -146,7 +148,7 @@ func TestRoute_ServesARequestThatTheProgramHasMade(t *testing.T) {
 		var routes []http.Handler
 		c := newOwnerCluster(t, 2, func(ck *clusterkit.ClusterKit) {
 			echo := func(w http.ResponseWriter, r *http.Request) { _, _ = io.Copy(w, r.Body) }
-			routes = append(routes, ck.Route("test", queryKey, http.HandlerFunc(echo)))
+			routes = append(routes, workload.Route(ck, "test", queryKey, http.HandlerFunc(echo)))
 		})
 		for node, route := range routes {
 			for want, body := range map[string]io.Reader{"text": io.MultiReader(strings.NewReader("text")), "": nil} {

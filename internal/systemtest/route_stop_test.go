@@ -12,6 +12,7 @@ import (
 
 	"github.com/skshohagmiah/clusterkit"
 	"github.com/skshohagmiah/clusterkit/internal/testutil/bubble"
+	"github.com/skshohagmiah/clusterkit/workload"
 )
 
 func endPoll(w http.ResponseWriter, r *http.Request) {
@@ -69,7 +70,7 @@ func (s stoppedRequest) stopEntry(t *testing.T, server string, owner int) time.D
 	causes := make(chan error, 1)
 	routes := make(map[string]http.Handler)
 	c := newOwnerCluster(t, 3, func(ck *clusterkit.ClusterKit) {
-		route := ck.Route("test", queryKey, http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		route := workload.Route(ck, "test", queryKey, http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 			s.handler(w, r)
 			causes <- context.Cause(r.Context())
 		}), clusterkit.WithGracePeriod(time.Second))

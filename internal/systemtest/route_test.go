@@ -16,6 +16,7 @@ import (
 	"github.com/skshohagmiah/clusterkit"
 	"github.com/skshohagmiah/clusterkit/clustertest"
 	"github.com/skshohagmiah/clusterkit/internal/testutil/bubble"
+	"github.com/skshohagmiah/clusterkit/workload"
 )
 
 // ownerCluster is a cluster in virtual time, with helpers for the tests of routes and jobs.
@@ -46,7 +47,7 @@ func newRouteCluster(
 ) ownerCluster {
 	return newOwnerCluster(t, 3, func(ck *clusterkit.ClusterKit) {
 		serve := func(w http.ResponseWriter, r *http.Request) { handler(ck, w, r) }
-		ck.Mount(ck.Route("test", queryKey, http.HandlerFunc(serve), options...))
+		ck.Mount(workload.Route(ck, "test", queryKey, http.HandlerFunc(serve), options...))
 	}, withoutStorage)
 }
 
@@ -160,7 +161,7 @@ func TestRoute_HandlerSeesTheSameRequestFromEveryNode(t *testing.T) {
 			room := func(r *http.Request) string { return r.PathValue("room") }
 			mux := http.NewServeMux()
 			mux.Handle("/rooms/{room}/{rest...}",
-				http.StripPrefix("/rooms/", ck.Route("rooms", room, http.HandlerFunc(describe))))
+				http.StripPrefix("/rooms/", workload.Route(ck, "rooms", room, http.HandlerFunc(describe))))
 			ck.Mount(mux)
 		})
 		target := c.keyOn(1) + "/a%2Fb/c?x=1&y=%20"
@@ -185,9 +186,10 @@ func TestRoute_FindsKeys(t *testing.T) {
 				fmt.Fprint(w, ck.GetMyNodeID(), " ", r.FormValue("text"))
 			})
 			mux := http.NewServeMux()
-			mux.Handle("/whole", ck.Route("whole", queryKey, echo))
-			mux.Handle("/tags", ck.Route("tags", queryKey, echo, clusterkit.WithHashTags()))
-			mux.Handle("/form", ck.Route("form", func(r *http.Request) string { return r.FormValue("key") }, echo))
+			mux.Handle("/whole", workload.Route(ck, "whole", queryKey, echo))
+			mux.Handle("/tags", workload.Route(ck, "tags", queryKey, echo, workload.WithHashTags()))
+			mux.Handle("/form", workload.Route(ck, "form",
+				func(r *http.Request) string { return r.FormValue("key") }, echo))
 			ck.Mount(mux)
 		})
 		for i := range 9 {
@@ -223,7 +225,7 @@ func TestRoute_KeepsTheRoleOfTheClient(t *testing.T) {
 					http.Error(w, err.Error(), http.StatusForbidden)
 				}
 			}
-			ck.Mount(ck.Authenticate(ck.Route("notes", queryKey, http.HandlerFunc(check))))
+			ck.Mount(ck.Authenticate(workload.Route(ck, "notes", queryKey, http.HandlerFunc(check))))
 		}, withRole)
 		const bearer = "Authorization: Bearer " + token
 		wantReply(t, c.send(0, "GET /notes?key="+c.keyOn(1), ""), 401, "")
@@ -301,7 +303,7 @@ func TestRoute_CanBeDeclaredAfterStart(t *testing.T) {
 		c := newOwnerCluster(t, 3, noSetup)
 		declare := func(ck *clusterkit.ClusterKit) http.Handler {
 			serve := func(w http.ResponseWriter, r *http.Request) { writeNodeID(ck, w, r) }
-			return ck.Route("late", queryKey, http.HandlerFunc(serve))
+			return workload.Route(ck, "late", queryKey, http.HandlerFunc(serve))
 		}
 		// Without a pause, the primary roles would follow the route to the first node that declares it.
 		if err := c.Node(0).Admin().PauseRebalancing(t.Context(), time.Hour, ""); err != nil {
@@ -327,24 +329,24 @@ func TestDeclarations_PanicOnMisuse(t *testing.T) {
 	}
 	handler := http.NotFoundHandler()
 	job := func(context.Context, clusterkit.FencingToken) error { return nil }
-	ck.Mount(ck.Route("taken", queryKey, handler))
-	ck.Singleton("taken", job)
+	ck.Mount(workload.Route(ck, "taken", queryKey, handler))
+	workload.Singleton(ck, "taken", job)
 	misuses := map[error][]func(){
 		clusterkit.ErrConflict: {
 			func() { ck.Mount(handler) },
-			func() { ck.Route("taken", queryKey, handler) },
-			func() { ck.Singleton("taken", job) },
+			func() { workload.Route(ck, "taken", queryKey, handler) },
+			func() { workload.Singleton(ck, "taken", job) },
 		},
 		clusterkit.ErrInvalid: {
 			func() { ck.Mount(nil) },
-			func() { ck.Route("", queryKey, handler) },
-			func() { ck.Route("new", nil, handler) },
-			func() { ck.Singleton("two words", job) },
-			func() { ck.Singleton("new", nil) },
-			func() { ck.RunOnPrimary("new", nil) },
+			func() { workload.Route(ck, "", queryKey, handler) },
+			func() { workload.Route(ck, "new", nil, handler) },
+			func() { workload.Singleton(ck, "two words", job) },
+			func() { workload.Singleton(ck, "new", nil) },
+			func() { workload.RunOnPrimary(ck, "new", nil) },
 			func() {
 				for i := range 255 {
-					ck.Singleton(fmt.Sprint(i), job)
+					workload.Singleton(ck, fmt.Sprint(i), job)
 				}
 			},
 		},

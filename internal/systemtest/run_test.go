@@ -22,6 +22,7 @@ import (
 	"github.com/skshohagmiah/clusterkit/internal/testutil/bubble"
 	"github.com/skshohagmiah/clusterkit/internal/testutil/simnet"
 	"github.com/skshohagmiah/clusterkit/replica"
+	"github.com/skshohagmiah/clusterkit/workload"
 )
 
 // programAddr is the address of the server of a program on the first simulated host.
@@ -283,7 +284,7 @@ func TestRun_LeaveLogsNoWarning(t *testing.T) {
 			bubble.Test(t, func(t *testing.T) {
 				var warnings warningLog
 				c := newOwnerCluster(t, 4, func(ck *clusterkit.ClusterKit) {
-					ck.Route("test", queryKey, http.NotFoundHandler())
+					workload.Route(ck, "test", queryKey, http.NotFoundHandler())
 				}, func(i int, o *clusterkit.Options) {
 					if i == 0 {
 						o.Logger = slog.New(slog.NewTextHandler(&warnings, &slog.HandlerOptions{Level: slog.LevelWarn}))
@@ -495,7 +496,7 @@ func TestRun_OnlyLogsAnIncompleteShutdown(t *testing.T) {
 		ck, _ := newLoneNode(t, nil)
 		entered, release := make(chan struct{}), make(chan struct{})
 		defer close(release)
-		ck.Singleton("stubborn", func(context.Context, clusterkit.FencingToken) error {
+		workload.Singleton(ck, "stubborn", func(context.Context, clusterkit.FencingToken) error {
 			close(entered)
 			<-release
 			return nil
@@ -605,9 +606,9 @@ func TestRun_AcceptsAnyHostNameOnlyForTheApplication(t *testing.T) {
 			key := func(*http.Request) string { return "key" }
 			mux := http.NewServeMux()
 			mux.Handle("/own", own)
-			mux.Handle("/routed-own", ck.Route("own", key, own))
+			mux.Handle("/routed-own", workload.Route(ck, "own", key, own))
 			mux.Handle("/table", table)
-			mux.Handle("/routed-table", ck.Route("table", key, table))
+			mux.Handle("/routed-table", workload.Route(ck, "table", key, table))
 			mux.Handle("/txn", transactions)
 			mux.Handle("/", ck.Handler())
 			return mux

@@ -20,6 +20,7 @@ import (
 	"github.com/skshohagmiah/clusterkit/internal/util/wakeup"
 	"github.com/skshohagmiah/clusterkit/replica"
 	"github.com/skshohagmiah/clusterkit/replica/lock"
+	"github.com/skshohagmiah/clusterkit/workload"
 )
 
 func TestRoute_NextOwnerWaitsForACanceledHandler(t *testing.T) {
@@ -98,7 +99,7 @@ func declareKeyCalls(ck *clusterkit.ClusterKit) map[string]keyCall {
 	method := replica.Method(table, "method", func(*int, *replica.KeyState, int) (int, error) { return 0, nil })
 	rows := cache.New(ck, "rows", cache.Options{MaxBytes: 1 << 20},
 		func(context.Context, string) (int, error) { return 1, nil })
-	route := ck.Route("route", queryKey, http.HandlerFunc(func(http.ResponseWriter, *http.Request) {}))
+	route := workload.Route(ck, "route", queryKey, http.HandlerFunc(func(http.ResponseWriter, *http.Request) {}))
 	return map[string]keyCall{
 		"Set":     func(ctx context.Context, key string) error { return table.Set(ctx, key, 1) },
 		"SetMany": func(ctx context.Context, key string) error { return table.SetMany(ctx, map[string]int{key: 1}) },

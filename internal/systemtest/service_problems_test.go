@@ -12,6 +12,7 @@ import (
 
 	"github.com/skshohagmiah/clusterkit"
 	"github.com/skshohagmiah/clusterkit/internal/testutil/bubble"
+	"github.com/skshohagmiah/clusterkit/workload"
 )
 
 // wantProblems checks that every running node is ready, and has exactly one problem with each text.
@@ -125,8 +126,9 @@ func TestHealth_ShowsWhatNoNodeServes(t *testing.T) {
 		c := newOwnerCluster(t, 3, noSetup)
 		singleton := c.keyOn(1)
 		rollOut := func(i int) {
-			c.Node(i).Route("rooms", queryKey, http.NotFoundHandler())
-			c.Node(i).Singleton(singleton, func(context.Context, clusterkit.FencingToken) error { return nil })
+			workload.Route(c.Node(i), "rooms", queryKey, http.NotFoundHandler())
+			workload.Singleton(c.Node(i), singleton,
+				func(context.Context, clusterkit.FencingToken) error { return nil })
 			time.Sleep(time.Second)
 		}
 		rollOut(0)
@@ -143,7 +145,7 @@ func TestHealth_ShowsWhatNoNodeServes(t *testing.T) {
 func TestHealth_ShowsJobsThatWaitForAFormerOwner(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		c := newOwnerCluster(t, 4, func(ck *clusterkit.ClusterKit) {
-			ck.RunOnPrimary("work", func(ctx context.Context, _ int, _ clusterkit.FencingToken) error {
+			workload.RunOnPrimary(ck, "work", func(ctx context.Context, _ int, _ clusterkit.FencingToken) error {
 				<-ctx.Done()
 				return nil
 			})

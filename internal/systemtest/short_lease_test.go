@@ -13,6 +13,7 @@ import (
 	"github.com/skshohagmiah/clusterkit/internal/util/wakeup"
 	"github.com/skshohagmiah/clusterkit/raftstore/lease"
 	"github.com/skshohagmiah/clusterkit/topology"
+	"github.com/skshohagmiah/clusterkit/workload"
 )
 
 func withShortestLease(_ int, o *clusterkit.Options) { o.Failover.MinLease = lease.MinDuration }
@@ -190,7 +191,7 @@ func TestShortLease_ReturningNodeWaitsForItsSlowJob(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		const cleanUpTime = time.Second
 		c := newOwnerCluster(t, 3, func(ck *clusterkit.ClusterKit) {
-			ck.RunOnPrimary("work", func(ctx context.Context, _ int, _ clusterkit.FencingToken) error {
+			workload.RunOnPrimary(ck, "work", func(ctx context.Context, _ int, _ clusterkit.FencingToken) error {
 				<-ctx.Done()
 				wakeup.Sleep(t.Context(), cleanUpTime)
 				return nil

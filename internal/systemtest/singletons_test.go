@@ -8,6 +8,7 @@ import (
 
 	"github.com/skshohagmiah/clusterkit"
 	"github.com/skshohagmiah/clusterkit/internal/testutil/bubble"
+	"github.com/skshohagmiah/clusterkit/workload"
 )
 
 // singletonRuns follows the runs of singletons, and fails if two of one name overlap or if a token does not rise.
@@ -25,7 +26,7 @@ type singletonRun struct {
 }
 
 func (r *singletonRuns) declare(ck *clusterkit.ClusterKit, name string) {
-	ck.Singleton(name, func(ctx context.Context, token clusterkit.FencingToken) error {
+	workload.Singleton(ck, name, func(ctx context.Context, token clusterkit.FencingToken) error {
 		run := singletonRun{node: ck.GetMyNodeID(), epoch: token.Epoch, isRunning: true}
 		r.mu.Lock()
 		previous := r.latest[name]

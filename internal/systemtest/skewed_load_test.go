@@ -12,6 +12,7 @@ import (
 
 	"github.com/skshohagmiah/clusterkit"
 	"github.com/skshohagmiah/clusterkit/internal/testutil/bubble"
+	"github.com/skshohagmiah/clusterkit/workload"
 )
 
 // tenantCluster has five nodes and 128 partitions, and serves a route for one tenant in each partition. Those that
@@ -34,7 +35,7 @@ func newTenantCluster(t *testing.T, balanceBy clusterkit.BalanceBy) *tenantClust
 		}
 		mu.Lock()
 		defer mu.Unlock()
-		c.routes[ck.GetMyNodeID()] = ck.Route("tenants", queryKey, http.HandlerFunc(work))
+		c.routes[ck.GetMyNodeID()] = workload.Route(ck, "tenants", queryKey, http.HandlerFunc(work))
 	}, func(_ int, o *clusterkit.Options) {
 		o.Config.PartitionCount = partitions
 		o.Config.BalanceBy = balanceBy

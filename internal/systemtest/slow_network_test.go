@@ -11,6 +11,7 @@ import (
 	"github.com/skshohagmiah/clusterkit"
 	"github.com/skshohagmiah/clusterkit/internal/testutil/bubble"
 	"github.com/skshohagmiah/clusterkit/topology"
+	"github.com/skshohagmiah/clusterkit/workload"
 )
 
 // congestion delays all that some nodes send. Node 0 leads when it begins.
@@ -28,7 +29,7 @@ func (s congestion) run(t *testing.T, test func(ownerCluster)) {
 		t.Parallel()
 		bubble.Test(t, func(t *testing.T) {
 			c := newOwnerCluster(t, s.nodes, func(ck *clusterkit.ClusterKit) {
-				ck.Mount(ck.Route("test", queryKey, http.NotFoundHandler()))
+				ck.Mount(workload.Route(ck, "test", queryKey, http.NotFoundHandler()))
 			}, withoutStorage, func(i int, o *clusterkit.Options) {
 				o.NonVoter = i >= s.nodes-s.nonVoters
 				o.Failover.MinLease = s.minLease

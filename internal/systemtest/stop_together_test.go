@@ -16,6 +16,7 @@ import (
 	"github.com/skshohagmiah/clusterkit/clustertest"
 	"github.com/skshohagmiah/clusterkit/internal/testutil/bubble"
 	"github.com/skshohagmiah/clusterkit/replica"
+	"github.com/skshohagmiah/clusterkit/workload"
 )
 
 const durable, volatile, noStorage = clusterkit.StorageDurable, clusterkit.StorageVolatile, clusterkit.StorageNone
@@ -167,7 +168,9 @@ func TestShutdown_WaitsForCopiesAndReportsMissingOnes(t *testing.T) {
 	}
 }
 
-func declareRoute(ck *clusterkit.ClusterKit) { ck.Route("work", queryKey, http.NotFoundHandler()) }
+func declareRoute(ck *clusterkit.ClusterKit) {
+	workload.Route(ck, "work", queryKey, http.NotFoundHandler())
+}
 
 func TestStateless_PartitionsOutliveTheirOnlyNode(t *testing.T) {
 	for name, remove := range map[string]func(ownerCluster) error{

@@ -14,6 +14,7 @@ import (
 	"github.com/skshohagmiah/clusterkit/internal/testutil/bubble"
 	"github.com/skshohagmiah/clusterkit/replica"
 	"github.com/skshohagmiah/clusterkit/replica/lock"
+	"github.com/skshohagmiah/clusterkit/workload"
 )
 
 // clusterCalls returns a handler with a path for each kind of call that needs a quorum. The path /upload needs none.
@@ -50,7 +51,7 @@ func clusterCalls(ck *clusterkit.ClusterKit) http.Handler {
 		time.Sleep(15 * time.Second)
 		return ctx.Err()
 	})
-	mux.Handle("/route", ck.Route("work", queryKey, http.NotFoundHandler()))
+	mux.Handle("/route", workload.Route(ck, "work", queryKey, http.NotFoundHandler()))
 	return mux
 }
 

@@ -14,6 +14,7 @@ import (
 	"github.com/skshohagmiah/clusterkit/clustertest"
 	"github.com/skshohagmiah/clusterkit/internal/testutil/bubble"
 	"github.com/skshohagmiah/clusterkit/topology"
+	"github.com/skshohagmiah/clusterkit/workload"
 )
 
 // The owner still reaches the leader, so it keeps its lease. Only the reports of its peers show the fault.
@@ -21,7 +22,7 @@ func TestSuspension_OwnerThatMostPeersCannotReach(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		c := clustertest.NewCluster(t, 5, func(ck *clusterkit.ClusterKit) http.Handler {
 			keyOf := func(r *http.Request) string { return r.URL.Path }
-			return ck.Route("echo", keyOf, http.HandlerFunc(func(http.ResponseWriter, *http.Request) {}))
+			return workload.Route(ck, "echo", keyOf, http.HandlerFunc(func(http.ResponseWriter, *http.Request) {}))
 		})
 		victim, peers, observer := 1, []int{2, 3, 4}, c.Node(2) // Node 0 is the leader.
 		callAll := func() (failed int) {

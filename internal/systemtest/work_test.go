@@ -11,6 +11,7 @@ import (
 
 	"github.com/skshohagmiah/clusterkit"
 	"github.com/skshohagmiah/clusterkit/internal/testutil/bubble"
+	"github.com/skshohagmiah/clusterkit/workload"
 )
 
 // importJob is a job that counts the partitions in which it works.
@@ -21,7 +22,7 @@ type importJob struct {
 }
 
 func (j *importJob) declare(ck *clusterkit.ClusterKit) {
-	ck.RunOnPrimary("import", func(ctx context.Context, _ int, _ clusterkit.FencingToken) error {
+	workload.RunOnPrimary(ck, "import", func(ctx context.Context, _ int, _ clusterkit.FencingToken) error {
 		for i := range j.isBroken {
 			if nodeID(i) == ck.GetMyNodeID() && j.isBroken[i].Load() {
 				return errors.New("the volume is not mounted")

@@ -21,6 +21,7 @@ import (
 	"github.com/skshohagmiah/clusterkit/replica"
 	"github.com/skshohagmiah/clusterkit/replica/lock"
 	"github.com/skshohagmiah/clusterkit/replica/statemachine"
+	"github.com/skshohagmiah/clusterkit/workload"
 )
 
 // The tests of the load are in this package because its tests may import every kind of work.
@@ -49,7 +50,7 @@ func newLoadCluster(t *testing.T, partitions int) loadCluster {
 		keyOf := func(r *http.Request) string { return r.URL.Query().Get("key") }
 		return everyKind{
 			node: node, table: table, locks: lock.New(node, "locks"),
-			route: node.Route("route", keyOf, http.HandlerFunc(func(http.ResponseWriter, *http.Request) {})),
+			route: workload.Route(node, "route", keyOf, http.HandlerFunc(func(http.ResponseWriter, *http.Request) {})),
 			increment: replica.Method(table, "increment", func(n *int, _ *replica.KeyState, by int) (int, error) {
 				*n += by
 				return *n, nil

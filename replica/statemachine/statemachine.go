@@ -235,7 +235,7 @@ func (s *Set[M, C, R]) KeyIn(partition int) (string, error) {
 // Read calls read once with the machine of the key's partition, and returns its error. The machine has every command
 // that was acknowledged before the call, so the read is linearizable. Prefer a [Query], which works on any node.
 //
-// Only the key's owner can read. Call Read in a handler of clusterkit.ClusterKit.Route, with clusterkit.WithHashTags if
+// Only the key's owner can read. Call Read in a handler of workload.Route, with workload.WithHashTags if
 // keys have tags. On another node the error is a *clusterkit.NotPrimaryError. Read waits for a machine that is catching
 // up, and otherwise fails with replica.ErrUnavailable, as Propose does.
 //

@@ -20,6 +20,7 @@ import (
 
 	"github.com/skshohagmiah/clusterkit"
 	"github.com/skshohagmiah/clusterkit/clustertest"
+	"github.com/skshohagmiah/clusterkit/workload"
 )
 
 // Router returns a router that passes two kinds of paths to route: "/rooms/{room}/{action}" with those two path values,
@@ -40,7 +41,7 @@ func Compare(t *testing.T, router Router) {
 	tracing := otelhttp.NewMiddleware("entry", otelhttp.WithTracerProvider(provider), otelhttp.WithPropagators(
 		propagation.NewCompositeTextMapPropagator(propagation.TraceContext{}, propagation.Baggage{})))
 	c := clustertest.NewCluster(t, 3, func(ck *clusterkit.ClusterKit) http.Handler {
-		routed := router(ck.Route("rooms", func(*http.Request) string { return key }, newService()))
+		routed := router(workload.Route(ck, "rooms", func(*http.Request) string { return key }, newService()))
 		return tracing(gzhttp.GzipHandler(prepare(routed)))
 	}, func(_ int, o *clusterkit.Options) { o.TracerProvider, o.Storage = provider, clusterkit.StorageNone })
 	partition, err := c.Node(0).GetPartition(key)

@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"github.com/skshohagmiah/clusterkit"
+	"github.com/skshohagmiah/clusterkit/workload"
 )
 
 func main() {
@@ -33,10 +34,11 @@ func run() error {
 	}
 
 	keyOf := func(r *http.Request) string { return r.PathValue("key") }
-	mux := http.NewServeMux()
-	mux.Handle("/{key}", ck.Route("keys", keyOf, http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
+	handler := http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
 		_, _ = fmt.Fprintln(w, ck.GetMyNodeID(), "owns this key")
-	})))
+	})
+	mux := http.NewServeMux()
+	mux.Handle("/{key}", workload.Route(ck, "keys", keyOf, handler))
 	server := &http.Server{Addr: ":9080", Handler: mux, ReadHeaderTimeout: 5 * time.Second}
 
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)

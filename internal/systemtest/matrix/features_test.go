@@ -12,6 +12,7 @@ import (
 	"github.com/skshohagmiah/clusterkit"
 	"github.com/skshohagmiah/clusterkit/replica"
 	"github.com/skshohagmiah/clusterkit/replica/lock"
+	"github.com/skshohagmiah/clusterkit/workload"
 )
 
 // features are the rows of the matrix.
@@ -188,7 +189,7 @@ func declareTables(p process) app {
 		a.extra = replica.New[string](p.node, "extra", replica.Options{})
 	}
 	if p.savesInJobs {
-		p.node.RunOnPrimary("save", func(ctx context.Context, _ int, token clusterkit.FencingToken) error {
+		workload.RunOnPrimary(p.node, "save", func(ctx context.Context, _ int, token clusterkit.FencingToken) error {
 			<-ctx.Done()
 			saveCtx, cancel := context.WithTimeout(context.Background(), callLimit)
 			defer cancel()

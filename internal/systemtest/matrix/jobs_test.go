@@ -7,6 +7,7 @@ import (
 
 	"github.com/skshohagmiah/clusterkit"
 	"github.com/skshohagmiah/clusterkit/internal/util/wakeup"
+	"github.com/skshohagmiah/clusterkit/workload"
 )
 
 const (
@@ -34,18 +35,19 @@ func declareJobs(p process) app {
 		p.holders.interrupt(t)
 		return nil
 	}
-	p.node.RunOnPrimary("work", func(ctx context.Context, partition int, token clusterkit.FencingToken) error {
-		var slots []string
-		for i, count := partition, len(p.node.Snapshot().Partitions); i < slotCount; i += count {
-			slots = append(slots, slot(i))
-		}
-		return run(ctx, "the job of "+token.PartitionID, token, slots...)
-	})
-	p.node.Singleton(singletonName, func(ctx context.Context, token clusterkit.FencingToken) error {
+	workload.RunOnPrimary(p.node, "work",
+		func(ctx context.Context, partition int, token clusterkit.FencingToken) error {
+			var slots []string
+			for i, count := partition, len(p.node.Snapshot().Partitions); i < slotCount; i += count {
+				slots = append(slots, slot(i))
+			}
+			return run(ctx, "the job of "+token.PartitionID, token, slots...)
+		})
+	workload.Singleton(p.node, singletonName, func(ctx context.Context, token clusterkit.FencingToken) error {
 		return run(ctx, "the singleton", token, singletonName)
 	})
 	if p.release == largerRelease {
-		p.node.Singleton("extra", func(context.Context, clusterkit.FencingToken) error { return nil })
+		workload.Singleton(p.node, "extra", func(context.Context, clusterkit.FencingToken) error { return nil })
 	}
 	return jobsApp{node: p.node, holders: p.holders}
 }

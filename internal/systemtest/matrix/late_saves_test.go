@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/skshohagmiah/clusterkit"
+	"github.com/skshohagmiah/clusterkit/workload"
 )
 
 // saveTime is how long a canceled job needs to save. It outlasts the other steps of a handover.
@@ -36,7 +37,7 @@ type lateSavesApp struct{ route http.Handler }
 
 func declareLateSaves(p process) app {
 	s := p.lateSaves
-	p.node.RunOnPrimary("save", func(ctx context.Context, _ int, token clusterkit.FencingToken) error {
+	workload.RunOnPrimary(p.node, "save", func(ctx context.Context, _ int, token clusterkit.FencingToken) error {
 		job := &saver{process: p, token: token}
 		s.locked(func() {
 			s.load(p.node, token.Partition)
@@ -51,12 +52,13 @@ func declareLateSaves(p process) app {
 		return nil
 	})
 	if p.release == largerRelease {
-		p.node.Singleton("extra", func(context.Context, clusterkit.FencingToken) error { return nil })
+		workload.Singleton(p.node, "extra", func(context.Context, clusterkit.FencingToken) error { return nil })
 	}
 	keyOf := func(r *http.Request) string { return r.URL.Query().Get("key") }
-	return lateSavesApp{p.node.Route("changes", keyOf, http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) {
-		s.locked(func() { s.change(p.node, keyOf(r)) })
-	}))}
+	return lateSavesApp{workload.Route(p.node, "changes", keyOf,
+		http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) {
+			s.locked(func() { s.change(p.node, keyOf(r)) })
+		}))}
 }
 
 func (s *lateSaves) locked(f func()) {

@@ -22,6 +22,7 @@ import (
 	"github.com/skshohagmiah/clusterkit/internal/util/wakeup"
 	"github.com/skshohagmiah/clusterkit/replica"
 	"github.com/skshohagmiah/clusterkit/replica/statemachine"
+	"github.com/skshohagmiah/clusterkit/workload"
 )
 
 const (
@@ -191,7 +192,7 @@ func declareMachines[M anyTally](p process, wrap func(*tally) M) app {
 		}, statemachine.WithRetainBytes(retainBytes), statemachine.WithVersion(p.build.version),
 			statemachine.WithChecksumVersion(p.build.checksumVersion))
 		keyOf := func(r *http.Request) string { return r.URL.Query().Get("key") }
-		read := p.node.Route(name, keyOf, http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		read := workload.Route(p.node, name, keyOf, http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 			err := set.Read(r.Context(), keyOf(r), func(m M) error {
 				_, err := fmt.Fprint(w, m.has(keyOf(r)))
 				return err

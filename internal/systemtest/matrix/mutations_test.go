@@ -179,7 +179,7 @@ var mutations = []mutation{
 	},
 	{
 		defect: "the last node cancels its jobs after the quorum has gone",
-		edits:  []edit{{"internal/node/stop.go", "m.ownership.CancelJobs()", ""}},
+		edits:  []edit{{"internal/node/stop.go", "m.workloads.Get().CancelJobs()", ""}},
 		cell:   "tables/all-stop-apart/3-nodes", symptom: `Shutdown: .*job "save" failed`,
 	},
 	{

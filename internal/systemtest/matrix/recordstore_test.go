@@ -16,6 +16,7 @@ import (
 
 	"github.com/skshohagmiah/clusterkit"
 	"github.com/skshohagmiah/clusterkit/internal/util/wakeup"
+	"github.com/skshohagmiah/clusterkit/workload"
 )
 
 const (
@@ -70,7 +71,7 @@ func newRecordStore(p process, dir string) *recordStore {
 		s.load()
 	}
 	if p.release == largerRelease {
-		p.node.RunOnPrimary("compaction", func(ctx context.Context, _ int, _ clusterkit.FencingToken) error {
+		workload.RunOnPrimary(p.node, "compaction", func(ctx context.Context, _ int, _ clusterkit.FencingToken) error {
 			<-ctx.Done()
 			return nil
 		})

@@ -14,6 +14,7 @@ import (
 
 	"github.com/skshohagmiah/clusterkit"
 	"github.com/skshohagmiah/clusterkit/internal/util/wakeup"
+	"github.com/skshohagmiah/clusterkit/workload"
 )
 
 const (
@@ -44,10 +45,10 @@ func declareRoutes(p process) app {
 	keyOf := func(r *http.Request) string { return r.URL.Query().Get("key") }
 	echo := http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) { _, _ = io.Copy(w, r.Body) })
 	if p.release == largerRelease {
-		p.node.Route("extra", keyOf, echo)
+		workload.Route(p.node, "extra", keyOf, echo)
 	}
-	inner := p.node.Route("inner", keyOf, echo)
-	outer := p.node.Route("outer", keyOf, http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+	inner := workload.Route(p.node, "inner", keyOf, echo)
+	outer := workload.Route(p.node, "outer", keyOf, http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if runs, ok := handlerRuns.Load(r.URL.Query().Get("id")); ok {
 			runs.(*atomic.Int32).Add(1)
 		}

@@ -9,7 +9,7 @@
 //	'l'   lease protocol       raftstore/lease
 //	'A'   application data     internal/transport/streams
 //	'T'   a forwarded client   internal/transport/tunnel
-//	'H'   routed requests      http/route
+//	'H'   routed requests      workload/internal/route
 //
 // For example, the leader opens a lease stream to node-3 by dialing its RaftAddr, and sending 'l', the tag and the
 // version. The port of node-3 reads these 18 bytes, and hands the connection to package lease.

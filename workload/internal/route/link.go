@@ -9,6 +9,8 @@ import (
 	"strings"
 	"sync"
 	"sync/atomic"
+
+	"github.com/skshohagmiah/clusterkit/hooks/inflight"
 )
 
 // linkWriter is the ResponseWriter of a request that another node has forwarded. It sends an ordinary response, and
@@ -98,7 +100,8 @@ func (l *linkWriter) WriteHeader(status int) {
 	}
 	out["Content-Type"], out["Date"] = nil, nil // The entry node's server adds these.
 	if l.request.ProtoMajor == 1 && l.body.isOpen.Load() && l.header.Get("Connection") == "close" {
-		closeAfterResponse(l.server) // As on one node, the response then does not wait for the rest of the request.
+		// As on one node, the response then does not wait for the rest of the request.
+		inflight.CloseAfterResponse(l.server)
 	}
 	for name, values := range l.header {
 		switch {
@@ -130,10 +133,6 @@ func (l *linkWriter) send(reason string) (err error) {
 	}
 	l.held = nil
 	return err
-}
-
-func isInformational(status int) bool {
-	return status < http.StatusOK && status != http.StatusSwitchingProtocols
 }
 
 func hasBody(r *http.Request, status int) bool {

@@ -94,8 +94,9 @@ func (rt *Route) forward(
 // node's wait is for ending the response without the owner.
 const stopTimeout = inflight.CancelTimeout - interruptDelay - closeTimeout
 
-// passStopOn asks the owner to cancel a forwarded request with ErrStopped, and waits until relay or stopTimeout ends.
-// Closing the request's connection would cancel it too, but would lose the response, such as the 204 of a long poll.
+// passStopOn asks the owner to cancel a forwarded request with ownership.ErrRequestStopped, and waits until relay or
+// stopTimeout ends. Closing the request's connection would cancel it too, but would lose the response, such as the 204
+// of a long poll.
 func (t *transports) passStopOn(relay context.Context, id string) {
 	ctx, cancel := context.WithTimeout(relay, stopTimeout)
 	defer cancel()
@@ -146,7 +147,7 @@ func (e *exchange) newContext() (context.Context, context.CancelFunc) {
 // takeTurn waits until the caller may use e.client. hasEnded means that nothing more will come from the owner.
 func (e *exchange) takeTurn(ctx context.Context, hasEnded bool) {
 	if !e.body.pause(ctx, hasEnded, func() { failReads(e.client, e.tracked) }) {
-		closeAfterResponse(serverWriter(e.client))
+		inflight.CloseAfterResponse(serverWriter(e.client))
 	}
 }
 
@@ -157,7 +158,7 @@ func (e *exchange) allowEarlyResponse() {
 		server := serverWriter(e.client)
 		_ = http.NewResponseController(server).EnableFullDuplex() // A writer without this method has nothing to enable.
 		// The server then also gives the client time to read the response, which a reset would discard.
-		closeAfterResponse(server)
+		inflight.CloseAfterResponse(server)
 		e.client.Header().Set("Connection", "close")
 	}
 }

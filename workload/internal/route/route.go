@@ -13,9 +13,11 @@ import (
 	"github.com/skshohagmiah/clusterkit/hooks/inflight"
 	"github.com/skshohagmiah/clusterkit/hooks/ownership"
 	"github.com/skshohagmiah/clusterkit/hooks/revocation"
+	"github.com/skshohagmiah/clusterkit/internal/attach"
 	"github.com/skshohagmiah/clusterkit/internal/topology"
 	"github.com/skshohagmiah/clusterkit/internal/transport/keyed"
 	"github.com/skshohagmiah/clusterkit/ring"
+	"github.com/skshohagmiah/clusterkit/workload/internal/hold"
 )
 
 const (
@@ -38,9 +40,6 @@ var (
 	errStopping    = errors.New("this node is stopping")
 )
 
-// ErrStopped is the cause of the requests that a stopping node cancels. A routed handler also loses its key.
-var ErrStopped = fmt.Errorf("%w: %w", ownership.ErrStopped, topology.ErrNotPrimary)
-
 // outcome is what a node has done with a request.
 type outcome uint8
 
@@ -60,18 +59,11 @@ type Route struct {
 	router   *Router
 	workload topology.Workload
 	keyOf    func(*http.Request) string
-	options  Options
+	options  attach.Options
 	handler  http.Handler
 	counts   [outcomeCount]atomic.Uint64
 
 	hiddenConnLogged sync.Once
-}
-
-// Options has the application's settings for a route.
-type Options struct {
-	// HashTags makes the hash tag of a key select its partition.
-	HashTags bool
-	Grace    inflight.Grace
 }
 
 // target says where a request must run.
@@ -181,7 +173,7 @@ func (rt *Route) dispatch(w http.ResponseWriter, r *http.Request, to target) {
 func isFinal(err error) bool { return err == errStopping || err == revocation.ErrRefused }
 
 // isPartOfMove reports whether an attempt has failed because a planned move is making progress.
-func isPartOfMove(err error) bool { return err == ownership.ErrHeldBack || err == errReturned }
+func isPartOfMove(err error) bool { return err == hold.ErrHeldBack || err == errReturned }
 
 // attempt tries once to serve or forward a request. After an error, it has neither read the body nor responded.
 // A stopping node cancels the context of r when the grace period of the request ends.
@@ -215,18 +207,19 @@ func (rt *Route) attempt(w http.ResponseWriter, r *http.Request, to *target, req
 	}
 	ctx, release := endWith(handlerValues(r.Context(), router.config.TracerProvider), r.Context(), 0, nil)
 	defer release()
-	hold, err := manager.HoldRequest(ownership.InheritPromotion(ctx, r.Context()), rt.workload, to.key, request)
+	ctx = ownership.InheritPromotion(ctx, r.Context())
+	held, err := router.config.Holds.BeginRequest(ctx, rt.workload, to.key, request)
 	if err != nil {
 		return err
 	}
 	if to.isReturnable && !expectsContinue(r) {
 		w.(*linkWriter).askForBody()
 	}
-	manager.Meter().Count(hold.Token.Partition, to.key)
+	manager.Meter().Count(held.Token.Partition, to.key)
 	start := time.Now()
 	var canceledAfter atomic.Int64 // a time.Duration, which is 0 while the caller waits
 	defer context.AfterFunc(r.Context(), func() { canceledAfter.Store(int64(time.Since(start))) })()
-	rt.serveLocally(w, r, hold, request)
+	rt.serveLocally(w, r, held, request)
 	waited, latency := time.Duration(canceledAfter.Load()), time.Since(start)
 	manager.Meter().Observe(latency, latency-cmp.Or(waited, latency))
 	return nil
@@ -271,23 +264,16 @@ func hasOtherCandidate(o observation) bool {
 }
 
 // serveLocally calls the handler, and ends the hold.
-func (rt *Route) serveLocally(w http.ResponseWriter, r *http.Request, hold *ownership.Hold, request *inflight.Request) {
-	defer hold.End()
+func (rt *Route) serveLocally(w http.ResponseWriter, r *http.Request, held *hold.Hold, request *inflight.Request) {
+	defer held.End()
 	rt.counts[outcomeLocal].Add(1)
-	r = handlerRequest(hold.Context(), r)
+	r = handlerRequest(held.Context(), r)
 	response := newResponse(w, r, request)
-	response.awaitLease = hold.AwaitLease
+	response.awaitLease = held.AwaitLease
 	defer response.release()
-	defer RemoveMultipartFiles(r)
+	defer inflight.RemoveMultipartFiles(r)
 	rt.handler.ServeHTTP(response, r)
 	response.finish()
-}
-
-// RemoveMultipartFiles removes the temporary files of a copy of a request. The server does so only for the original.
-func RemoveMultipartFiles(r *http.Request) {
-	if r.MultipartForm != nil {
-		_ = r.MultipartForm.RemoveAll() // The response does not depend on it.
-	}
 }
 
 // writeUnavailable responds to a request that no handler has seen.

@@ -43,7 +43,7 @@ type response struct {
 	request      *http.Request
 	tracked      *inflight.Request
 	preset       http.Header // the headers that middleware had set; nil if none
-	stream       StreamDetector
+	stream       inflight.StreamDetector
 	stopWatching func() bool
 	// awaitLease is called before anything is passed on, which an error prevents. Only the owner sets it.
 	awaitLease func() error
@@ -92,7 +92,7 @@ func (r *response) confirmOwner() bool {
 
 // WriteHeader implements http.ResponseWriter. It drops informational responses, which nodes do not relay.
 func (r *response) WriteHeader(status int) {
-	if !isInformational(status) && r.begin(status) {
+	if !inflight.IsInformational(status) && r.begin(status) {
 		r.ResponseWriter.WriteHeader(status)
 	}
 }
@@ -272,7 +272,7 @@ func (r *response) detach() {
 	defer r.mu.Unlock()
 	if r.readExpired && !r.detached {
 		// On HTTP/1.1, an expired read deadline also cancels the later requests of the connection.
-		closeAfterResponse(serverWriter(r.ResponseWriter))
+		inflight.CloseAfterResponse(serverWriter(r.ResponseWriter))
 	}
 	r.detached = true
 	if r.interruptTimer != nil {
@@ -344,7 +344,7 @@ func (r *response) fail() {
 		clear(r.Header())
 		maps.Copy(r.Header(), r.preset)
 		if r.mayBeReading() {
-			closeAfterResponse(server) // An HTTP/1.1 server would first wait for the rest of the request.
+			inflight.CloseAfterResponse(server) // An HTTP/1.1 server would first wait for the rest of the request.
 			if r.request.ProtoMajor == 1 {
 				r.Header().Set("Connection", "close") // This also passes a wrapper without Unwrap.
 			}
@@ -376,7 +376,7 @@ func (r *response) breakConnection() {
 	// Errors mean that the connection is broken already, or that only the panic can reach it.
 	if _, isForwarded := r.ResponseWriter.(*linkWriter); !isForwarded {
 		// Send the status, because a client may repeat a request to which it has received nothing at all.
-		closeAfterResponse(server)
+		inflight.CloseAfterResponse(server)
 		_ = controller.SetWriteDeadline(time.Now().Add(endTimeout))
 		_ = controller.Flush()
 		if !r.request.ProtoAtLeast(1, 1) {
@@ -399,17 +399,6 @@ func serverWriter(w http.ResponseWriter) http.ResponseWriter {
 			w = wrapper.Unwrap()
 		default:
 			return w
-		}
-	}
-}
-
-// AttachConn lets the routes that a request enters reach the server's writer, whatever middleware wraps it in.
-// The handler that received the writer from the server must defer release.
-func AttachConn(tracked *inflight.Request, server http.ResponseWriter) (release func()) {
-	conn := tracked.Attach(server)
-	return func() {
-		if isReusable := conn.Release(); !isReusable {
-			closeAfterResponse(serverWriter(server))
 		}
 	}
 }

@@ -11,13 +11,12 @@ import (
 	"sync"
 	"sync/atomic"
 
-	"go.opentelemetry.io/otel/trace"
-
 	"github.com/skshohagmiah/clusterkit/hooks/failures"
-	"github.com/skshohagmiah/clusterkit/hooks/inflight"
 	"github.com/skshohagmiah/clusterkit/hooks/ownership"
+	"github.com/skshohagmiah/clusterkit/internal/attach"
 	"github.com/skshohagmiah/clusterkit/internal/auth/access"
 	"github.com/skshohagmiah/clusterkit/internal/topology"
+	"github.com/skshohagmiah/clusterkit/workload/internal/hold"
 )
 
 const (
@@ -28,24 +27,13 @@ const (
 
 // Config holds the dependencies of a Router. All fields are required.
 type Config struct {
-	NodeID    string
-	Ownership *ownership.Manager
-	// Requests tracks each request while this node serves it, forwards it, or looks for its owner.
-	Requests *inflight.Requests
-	// Dial opens an authenticated connection to the listener that another node has passed to Serve.
-	// A request has no timeout of its own, so the connection must fail when that node is gone, or this one stops.
-	Dial func(ctx context.Context, nodeID string) (net.Conn, error)
-	// MaxConns is how many connections that listener accepts from all nodes together.
-	MaxConns int
-	// TracerProvider is passed on to the handlers of traced requests. If it is nil, they get the global one.
-	TracerProvider trace.TracerProvider
-	// Policy resolves the roles of the clients of forwarded requests.
-	Policy *access.Policy
+	attach.WorkloadHost
+	// Holds admits the requests that this node serves itself.
+	Holds *hold.Set
 	// Forwards records the results of forwarded requests, for the health of the cluster.
 	Forwards *failures.Forwards
 	// Go runs a function in a new goroutine. The function returns when a client's request ends, at the latest.
-	Go     func(func())
-	Logger *slog.Logger
+	Go func(func())
 }
 
 // Router holds the routes of one node. It is safe for concurrent use.
@@ -63,9 +51,9 @@ type Router struct {
 	peers  map[string]*transports
 }
 
-// NewRouter returns a Router without routes. Its connections close when lifetime is canceled.
-func NewRouter(lifetime context.Context, c Config) *Router {
-	r := &Router{config: c, lifetime: lifetime, routes: make(map[string]*Route), peers: make(map[string]*transports)}
+// NewRouter returns a Router without routes. Its connections close when c.Lifetime is canceled.
+func NewRouter(c Config) *Router {
+	r := &Router{config: c, lifetime: c.Lifetime, routes: make(map[string]*Route), peers: make(map[string]*transports)}
 	r.shares = newShares(c.MaxConns)
 	//#nosec G112 -- only authenticated nodes connect. They close idle connections, which avoids a race with a request.
 	r.server = &http.Server{
@@ -81,7 +69,9 @@ func NewRouter(lifetime context.Context, c Config) *Router {
 }
 
 // Add returns a new route. The name must be unique.
-func (r *Router) Add(name string, keyOf func(*http.Request) string, handler http.Handler, options Options) *Route {
+func (r *Router) Add(
+	name string, keyOf func(*http.Request) string, handler http.Handler, options attach.Options,
+) *Route {
 	route := &Route{
 		router: r, workload: topology.Workload{Kind: topology.WorkloadRoute, Name: name},
 		keyOf: keyOf, handler: handler, options: options,
@@ -110,7 +100,7 @@ func (r *Router) Serve(l net.Listener) {
 func (r *Router) serveForwarded(w http.ResponseWriter, request *http.Request) {
 	if request.URL.Path == stopPath { // A client's path follows pathPrefix, so only a node can send this one.
 		if cancel, isRunning := r.cancels.Load(request.URL.RawQuery); isRunning {
-			cancel.(context.CancelCauseFunc)(ErrStopped)
+			cancel.(context.CancelCauseFunc)(ownership.ErrRequestStopped)
 		}
 		return
 	}

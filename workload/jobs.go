@@ -1,10 +1,9 @@
-package workloads
+package workload
 
 import (
 	"context"
 	"errors"
 	"fmt"
-	"log/slog"
 	"maps"
 	"reflect"
 	"slices"
@@ -14,9 +13,11 @@ import (
 
 	"github.com/skshohagmiah/clusterkit/hooks/failures"
 	"github.com/skshohagmiah/clusterkit/hooks/ownership"
+	"github.com/skshohagmiah/clusterkit/internal/attach"
 	"github.com/skshohagmiah/clusterkit/internal/topology"
 	"github.com/skshohagmiah/clusterkit/internal/util/guard"
 	"github.com/skshohagmiah/clusterkit/internal/util/wakeup"
+	"github.com/skshohagmiah/clusterkit/workload/internal/hold"
 )
 
 // jobBackoffMin and jobBackoffMax bound the delay before a failed job restarts.
@@ -26,19 +27,24 @@ const (
 	jobBackoffMax = 30 * time.Second
 )
 
-// JobFunc is the application's function of a job.
-type JobFunc = func(context.Context, ownership.Token) error
+// jobFunc is the application's function of a job.
+type jobFunc = func(context.Context, ownership.Token) error
 
 // job runs one function on this node. Its methods are safe for concurrent use.
+//
+// Suppose that node-1 is the primary of 6 partitions. A job has 6 runs there, each on its own goroutine. If the
+// function of partition-3 returns an error, that run calls it again within 100 ms, and doubles the delay after each
+// further error, up to 30 s. If the function returns nil, it is not called again while node-1 keeps the partition. When
+// the partition moves to node-2, the run's context ends, and node-2 starts a new run with a higher epoch.
+//
+// A singleton has one run in the whole cluster, on the primary of its home partition, which package fsm chooses.
 type job struct {
 	workload topology.Workload // of the kind WorkloadJob or WorkloadSingleton
-	function JobFunc
+	function jobFunc
 	// grace is how long a planned move waits for function after it has canceled its context, or 0 for the default.
-	grace      time.Duration
-	nodeID     string
-	ownership  *ownership.Manager
-	logger     *slog.Logger
-	goDetached func(func())
+	grace time.Duration
+	host  *attach.WorkloadHost
+	holds *hold.Set
 
 	running  atomic.Int64  // the calls of function that have not returned
 	failures atomic.Uint64 // the calls that have failed or panicked
@@ -46,18 +52,18 @@ type job struct {
 	mu sync.Mutex
 	// runs has the hold of each run that has not returned, by the partition in which it began.
 	// Invariant: no two of them cover the same key, and a singleton has at most one.
-	runs map[int]*ownership.Hold
+	runs map[int]*hold.Hold
 	// calls has the history of each run that is calling the function or waiting to retry, by the same key.
 	calls map[int]*failures.Run
 	// stopErr is the latest error of a call that has failed after a stopping node had canceled its remaining jobs.
 	stopErr error
 }
 
-// Problem describes the partitions in which the job keeps failing. It returns false if there are none.
-func (j *job) Problem() (topology.ServiceProblem, bool) {
+// problem describes the partitions in which the job keeps failing. It returns false if there are none.
+func (j *job) problem() (topology.ServiceProblem, bool) {
 	j.mu.Lock()
 	defer j.mu.Unlock()
-	return failures.JobProblem(time.Now(), j.nodeID, j.workload, j.calls)
+	return failures.JobProblem(time.Now(), j.host.NodeID, j.workload, j.calls)
 }
 
 // startRuns starts the job in each partition that this node owns and that has no run. It does not block.
@@ -66,37 +72,36 @@ func (j *job) Problem() (topology.ServiceProblem, bool) {
 func (j *job) startRuns(ctx context.Context, returned chan<- struct{}) {
 	j.mu.Lock()
 	defer j.mu.Unlock()
-	manager, workload := j.ownership, j.workload
-	if workload.Kind == topology.WorkloadSingleton {
+	if j.workload.Kind == topology.WorkloadSingleton {
 		if len(j.runs) == 0 {
-			j.startLocked(manager.HoldSingleton(ctx, workload, j.grace), returned)
+			j.startLocked(j.holds.BeginJob(ctx, j.workload, 0, j.grace), returned)
 		}
 		return
 	}
 	earlier := slices.Collect(maps.Values(j.runs))
-	for _, p := range manager.Topology().Partitions {
-		if p.Primary != j.nodeID || j.runs[p.Index] != nil {
+	for _, p := range j.host.Ownership.Topology().Partitions {
+		if p.Primary != j.host.NodeID || j.runs[p.Index] != nil {
 			continue
 		}
 		// After a split, the run of the parent partition may still work on the keys of this one.
-		if !slices.ContainsFunc(earlier, func(h *ownership.Hold) bool { return h.Covers(p.Index) }) {
-			j.startLocked(manager.HoldPartition(ctx, workload, p.Index, j.grace), returned)
+		if !slices.ContainsFunc(earlier, func(h *hold.Hold) bool { return h.Uses(p.Index) }) {
+			j.startLocked(j.holds.BeginJob(ctx, j.workload, p.Index, j.grace), returned)
 		}
 	}
 }
 
-// startLocked starts a run, unless hold is nil. The caller holds j.mu.
-func (j *job) startLocked(hold *ownership.Hold, returned chan<- struct{}) {
-	if hold == nil {
+// startLocked starts a run, unless held is nil. The caller holds j.mu.
+func (j *job) startLocked(held *hold.Hold, returned chan<- struct{}) {
+	if held == nil {
 		return
 	}
-	j.runs[hold.Token.Partition] = hold
-	j.goDetached(func() { // The node does not wait for it, because the function may hang.
-		j.callUntilDone(hold.Context(), hold.Token)
-		<-hold.Context().Done() // A job that has succeeded does not restart during the same ownership.
-		hold.End()
+	j.runs[held.Token.Partition] = held
+	goDetached(func() {
+		j.callUntilDone(held.Context(), held.Token)
+		<-held.Context().Done() // A job that has succeeded does not restart during the same ownership.
+		held.End()
 		j.mu.Lock()
-		delete(j.runs, hold.Token.Partition)
+		delete(j.runs, held.Token.Partition)
 		j.mu.Unlock()
 		wakeup.Signal(returned)
 	})
@@ -118,12 +123,12 @@ func (j *job) callUntilDone(ctx context.Context, token ownership.Token) {
 			attempt = 1
 		}
 		j.failures.Add(1)
-		if j.ownership.HasCanceledJobs() {
+		if j.holds.HasCanceledJobs() {
 			j.locked(func() { j.stopErr = fmt.Errorf("%v failed in %s: %w", j.workload, token.PartitionID, err) })
 		}
 		errorText := fmt.Sprint(err) // Unlike err.Error, this contains a panic.
 		j.locked(func() { run.Fail(time.Now(), errorText) })
-		j.logger.Warn("job failed", string(j.workload.Kind), j.workload.Name,
+		j.host.Logger.Warn("job failed", string(j.workload.Kind), j.workload.Name,
 			"partition", token.PartitionID, "attempt", attempt, "error", guard.WithStack(err))
 		wakeup.Sleep(ctx, wakeup.Backoff(attempt, jobBackoffMin, jobBackoffMax))
 	}

@@ -1,4 +1,4 @@
-package ownership
+package hold
 
 import (
 	"cmp"
@@ -9,9 +9,9 @@ import (
 	"time"
 
 	"github.com/skshohagmiah/clusterkit/hooks/inflight"
-	"github.com/skshohagmiah/clusterkit/hooks/quiesce"
 	"github.com/skshohagmiah/clusterkit/internal/topology"
 	"github.com/skshohagmiah/clusterkit/internal/util/wakeup"
+	"github.com/skshohagmiah/clusterkit/workload/internal/quiesce"
 )
 
 // A release looks at its holds often right after it has changed something, because short requests end then, and new
@@ -25,17 +25,7 @@ const (
 // the partition accepts no writes until it has moved.
 const unwritableGrace = 3 * time.Second
 
-// Limits says how much time a release has. A release asks repeatedly, because the node may begin to stop.
-type Limits struct {
-	// DefaultGrace is the grace period of the routes and jobs for which the application has set none.
-	DefaultGrace time.Duration
-	// Deadline is when the release cancels all requests, or zero.
-	Deadline time.Time
-	// Withdrawal is when load balancers no longer use the stopping node, or zero.
-	Withdrawal time.Time
-}
-
-// gate admits the requests of a partition that is being released. holdSet.mu guards its fields.
+// gate admits the requests of a partition that is being released. Set.mu guards its fields.
 type gate struct {
 	session  uint64 // of the move; 0 for a stopping node
 	heldBack quiesce.Routes
@@ -47,9 +37,9 @@ type gate struct {
 
 // release executes the decisions of a quiesce.Release.
 type release struct {
-	manager *Manager
-	gate    *gate
-	limits  func() Limits
+	set    *Set
+	gate   *gate
+	limits func() inflight.Limits
 	// isPatient returns the current value of quiesce.Observation.Patient.
 	isPatient      func() bool
 	began          time.Time
@@ -59,40 +49,39 @@ type release struct {
 // Release ends the holds of p, whose move must be in StageRelease in the published topology. Package quiesce describes
 // the steps. Afterwards the partition admits no request until the move ends. Cancel ctx if the move is aborted; the
 // requests then continue. A split ends only the jobs, because the keys of the requests stay on this node.
-func (m *Manager) Release(ctx context.Context, p *topology.Partition, limits func() Limits) {
+func (s *Set) Release(ctx context.Context, p *topology.Partition, limits func() inflight.Limits) {
 	g := &gate{session: p.Move.Session}
-	m.holds.mu.Lock()
-	if later := m.holds.gates[p.Index]; later != nil && later.session > g.session {
-		m.holds.mu.Unlock()
+	s.mu.Lock()
+	if later := s.gates[p.Index]; later != nil && later.session > g.session {
+		s.mu.Unlock()
 		return
 	}
 	if !p.Move.IsSplit() {
-		m.holds.gates[p.Index] = g
+		s.gates[p.Index] = g
 	}
-	v := m.view.Load()
-	for h := range m.holds.holds {
-		if h.uses(v, p.Index) && (!p.Move.IsSplit() || !h.isRequest()) {
+	for h := range s.holds {
+		if h.Uses(p.Index) && (!p.Move.IsSplit() || !h.isRequest()) {
 			g.holds = append(g.holds, h)
 		}
 	}
-	m.holds.mu.Unlock()
+	s.mu.Unlock()
 
 	isPatient := func() bool {
-		self := m.Topology().Node(m.config.NodeID)
+		self := s.ownership.Topology().Node(s.nodeID)
 		isOptional := p.Move.Reason == topology.ReasonBalance || p.Move.Reason == topology.ReasonLoad ||
 			p.Move.Reason == topology.ReasonSingleton
 		return isOptional && self != nil && self.CanStayPrimary()
 	}
-	limits = m.shortenIfUnwritable(limits)
-	(&release{manager: m, gate: g, limits: limits, isPatient: isPatient, began: time.Now()}).run(ctx)
+	limits = s.shortenIfUnwritable(limits)
+	(&release{set: s, gate: g, limits: limits, isPatient: isPatient, began: time.Now()}).run(ctx)
 }
 
 // shortenIfUnwritable returns limits whose deadline is at most unwritableGrace after they first see that this node
 // cannot write. The result is not safe for concurrent use.
-func (m *Manager) shortenIfUnwritable(limits func() Limits) func() Limits {
+func (s *Set) shortenIfUnwritable(limits func() inflight.Limits) func() inflight.Limits {
 	var deadline time.Time
-	return func() Limits {
-		self := m.Topology().Node(m.config.NodeID)
+	return func() inflight.Limits {
+		self := s.ownership.Topology().Node(s.nodeID)
 		if deadline.IsZero() && self != nil && self.Impaired() &&
 			(self.Impairment == topology.ImpairmentDiskFull || self.Suspension.Fitness() == topology.Stuck) {
 			deadline = time.Now().Add(unwritableGrace)
@@ -106,33 +95,33 @@ func (m *Manager) shortenIfUnwritable(limits func() Limits) func() Limits {
 }
 
 // CancelJobs cancels the jobs of a stopping node, and lets no other begin. It does not wait.
-func (m *Manager) CancelJobs() {
-	m.holds.mu.Lock()
-	m.holds.refusesJobs = true
-	m.holds.mu.Unlock()
-	cancelHolds(m.holds.filter(func(h *Hold) bool { return !h.isRequest() }))
+func (s *Set) CancelJobs() {
+	s.mu.Lock()
+	s.refusesJobs = true
+	s.mu.Unlock()
+	cancelHolds(s.filter(func(h *Hold) bool { return !h.isRequest() }))
 }
 
 // HasCanceledJobs reports whether CancelJobs has been called.
-func (m *Manager) HasCanceledJobs() bool {
-	m.holds.mu.Lock()
-	defer m.holds.mu.Unlock()
-	return m.holds.refusesJobs
+func (s *Set) HasCanceledJobs() bool {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.refusesJobs
 }
 
 // ReleaseAll is Release for all partitions that a stopping node still has. When it returns, every hold is canceled,
 // and no other can begin.
-func (m *Manager) ReleaseAll(ctx context.Context, limits func() Limits) {
-	m.CancelJobs()
+func (s *Set) ReleaseAll(ctx context.Context, limits func() inflight.Limits) {
+	s.CancelJobs()
 	g := new(gate)
-	m.holds.mu.Lock()
-	m.holds.stopGate = g
-	g.holds = slices.Collect(maps.Keys(m.holds.holds))
-	m.holds.mu.Unlock()
+	s.mu.Lock()
+	s.stopGate = g
+	g.holds = slices.Collect(maps.Keys(s.holds))
+	s.mu.Unlock()
 
-	(&release{manager: m, gate: g, limits: limits, isPatient: func() bool { return false }, began: time.Now()}).run(ctx)
-	m.holds.shut(g)
-	cancelHolds(m.holds.filter(anyHold))
+	(&release{set: s, gate: g, limits: limits, isPatient: func() bool { return false }, began: time.Now()}).run(ctx)
+	s.shut(g)
+	cancelHolds(s.filter(anyHold))
 }
 
 // run returns when the holds have ended or were abandoned, or when ctx is done.
@@ -174,11 +163,11 @@ func (r *release) observe() (quiesce.Observation, []*Hold) {
 	}
 	o.Withdrawal = limits.Withdrawal.Sub(r.began)
 	var jobs []*Hold
-	r.manager.holds.mu.Lock()
-	defer r.manager.holds.mu.Unlock()
+	r.set.mu.Lock()
+	defer r.set.mu.Unlock()
 	o.Now = time.Since(r.began)
 	r.gate.holds = slices.DeleteFunc(r.gate.holds, func(h *Hold) bool {
-		_, isRunning := r.manager.holds.holds[h]
+		_, isRunning := r.set.holds[h]
 		if h.isRequest() {
 			o.Requests = append(o.Requests, quiesce.Request{
 				Route: h.workload.Name, Began: h.began.Sub(r.began),
@@ -196,12 +185,12 @@ func (r *release) observe() (quiesce.Observation, []*Hold) {
 
 // holdBack applies a decision to the gate. It wakes the waiting requests if some of them may now begin.
 func (r *release) holdBack(routes, previous quiesce.Routes) {
-	r.manager.holds.mu.Lock()
+	r.set.mu.Lock()
 	r.gate.heldBack = routes
-	r.manager.holds.mu.Unlock()
+	r.set.mu.Unlock()
 	isAdmitted := func(route string) bool { return !routes.Contains(route) }
 	if (previous.All && !routes.All) || slices.ContainsFunc(previous.Names, isAdmitted) {
-		r.manager.subscribers.Wake()
+		r.set.ownership.NotifySubscribers()
 	}
 }
 
@@ -209,15 +198,15 @@ func (r *release) holdBack(routes, previous quiesce.Routes) {
 // still remain, so that they do not delay later moves too. The gate holds new requests back until then, because those
 // that find it shut wait only a few seconds for the next owner.
 func (r *release) finish(ctx context.Context) {
-	m := r.manager
-	m.holds.mu.Lock()
+	s := r.set
+	s.mu.Lock()
 	requests := slices.DeleteFunc(slices.Clone(r.gate.holds), func(h *Hold) bool { return !h.isRequest() })
-	m.holds.mu.Unlock()
+	s.mu.Unlock()
 	periods := make([]time.Duration, len(requests))
 	for i, h := range requests {
 		periods[i] = h.request.GracePeriod(inflight.CancelTimeout) // Only an explicit period applies twice.
 		if !h.request.IsStream() {
-			m.config.Logger.Warn("handover cancels a request that has outlasted its grace period: "+
+			s.logger.Warn("handover cancels a request that has outlasted its grace period: "+
 				"use WithGracePeriod or a later deadline for Shutdown", "route", h.workload.Name)
 		}
 	}
@@ -227,13 +216,13 @@ func (r *release) finish(ctx context.Context) {
 	for i, h := range requests {
 		r.awaitUntil(ctx, h, canceledAt.Add(periods[i]))
 	}
-	remaining := m.holds.shut(r.gate)
+	remaining := s.shut(r.gate)
 	if ctx.Err() != nil {
 		return
 	}
 	for _, h := range remaining {
-		if m.holds.remove(h) {
-			m.config.Logger.Warn("handover continues without waiting for a job or handler: "+
+		if s.remove(h) {
+			s.logger.Warn("handover continues without waiting for a job or handler: "+
 				"it should return when its context is canceled",
 				string(h.workload.Kind), h.workload.Name, "partition", h.Token.PartitionID)
 		}

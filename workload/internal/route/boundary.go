@@ -4,9 +4,9 @@ import (
 	"io"
 	"net"
 	"net/http"
-	"strings"
 	"time"
 
+	"github.com/skshohagmiah/clusterkit/hooks/inflight"
 	"github.com/skshohagmiah/clusterkit/internal/transport/netutil"
 )
 
@@ -27,20 +27,10 @@ import (
 func guardConnection(next http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if asksForUpgrade(r) || r.Method == http.MethodConnect {
-			closeAfterResponse(w)
+			inflight.CloseAfterResponse(w)
 		}
 		next.ServeHTTP(w, r)
 	})
-}
-
-// closeAfterResponse makes the server close the connection after this response, unless the handler hijacks it.
-// w must be the server's own writer.
-//
-// The header "Connection: close" is not enough, because a handler can replace it, and does so in each upgrade.
-// Exceeding the limit of a MaxBytesReader is the only way that net/http documents to close the connection regardless.
-func closeAfterResponse(w http.ResponseWriter) {
-	_, _ = io.Copy(io.Discard, http.MaxBytesReader(w, io.NopCloser(strings.NewReader("x")), 0))
-	w.Header().Del("Connection") // The server adds it again, unless the response switches protocols.
 }
 
 // lingerTimeout is how long the other node may take to read a connection's last response. net/http allows as much.
@@ -48,8 +38,9 @@ const lingerTimeout = 500 * time.Millisecond
 
 // lingerListener yields connections that close as soon as the other node has read their last response.
 //
-// After closeAfterResponse, the server calls CloseWrite and then sleeps for 500 ms, so that a reset cannot discard the
-// response. A client with 1,000 refused upgrades per second would thus hold 500 connections beyond its share.
+// After inflight.CloseAfterResponse, the server calls CloseWrite and then sleeps for 500 ms, so that a reset cannot
+// discard the response. A client with 1,000 refused upgrades per second would thus hold 500 connections beyond its
+// share.
 func lingerListener(l net.Listener) net.Listener {
 	return netutil.WrapListener(l, func(conn net.Conn) net.Conn { return lingerConn{conn} })
 }

@@ -12,6 +12,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/skshohagmiah/clusterkit/internal/attach"
 	"github.com/skshohagmiah/clusterkit/internal/testutil/bubble"
 	"github.com/skshohagmiah/clusterkit/internal/testutil/simnet"
 )
@@ -77,7 +78,7 @@ func TestGuardConnection_ReusesOnlyAfterAnOrdinaryExchange(t *testing.T) {
 
 func TestRouter_GuardsItsConnections(t *testing.T) {
 	t.Parallel()
-	handler := NewRouter(t.Context(), Config{Logger: slog.New(slog.DiscardHandler)}).server.Handler
+	handler := newEmptyRouter(t).server.Handler
 	if !carriesAnotherRequest(t, handler, "GET", "", "") {
 		t.Error("the connection has closed after an ordinary request")
 	}
@@ -119,7 +120,7 @@ func TestRouter_FreesTheConnectionOfARefusedUpgrade(t *testing.T) {
 			t.Fatal(err)
 		}
 		watched := watchedListener{listener, make(chan struct{})}
-		go NewRouter(t.Context(), Config{Logger: slog.New(slog.DiscardHandler)}).Serve(watched)
+		go newEmptyRouter(t).Serve(watched)
 		conn, err := host.DialContext(t.Context(), "10.0.0.1:1")
 		if err != nil {
 			t.Fatal(err)
@@ -147,4 +148,9 @@ type watchedListener struct {
 func (l watchedListener) Accept() (net.Conn, error) {
 	conn, err := l.Listener.Accept()
 	return &watchedConn{Conn: conn, closed: l.closed}, err
+}
+
+func newEmptyRouter(t *testing.T) *Router {
+	host := attach.WorkloadHost{Lifetime: t.Context(), Logger: slog.New(slog.DiscardHandler)}
+	return NewRouter(Config{WorkloadHost: host})
 }

@@ -12,6 +12,7 @@ import (
 	"go.opentelemetry.io/otel/baggage"
 	"go.opentelemetry.io/otel/trace"
 
+	"github.com/skshohagmiah/clusterkit/hooks/ownership"
 	"github.com/skshohagmiah/clusterkit/internal/auth/access"
 )
 
@@ -73,8 +74,8 @@ func handlerValues(ctx context.Context, provider trace.TracerProvider) context.C
 var serverValue = context.WithValue(context.Background(), http.ServerContextKey, new(http.Server))
 
 // endWith returns a child of values that is canceled when request is, with the same cause. Its deadline is that of
-// request plus slack. If the cause is ErrStopped, the child lasts until onStop returns, unless that is nil.
-// The caller must call release.
+// request plus slack. If the cause is ownership.ErrRequestStopped, the child lasts until onStop returns, unless that is
+// nil. The caller must call release.
 func endWith(
 	values, request context.Context, slack time.Duration, onStop func(child context.Context),
 ) (_ context.Context, release func()) {
@@ -86,7 +87,7 @@ func endWith(
 	}
 	follow := func() {
 		if err := request.Err(); err == context.Canceled || (err != nil && !hasDeadline) {
-			if onStop != nil && context.Cause(request) == ErrStopped {
+			if onStop != nil && context.Cause(request) == ownership.ErrRequestStopped {
 				onStop(ctx)
 			}
 			cancel(context.Cause(request))
