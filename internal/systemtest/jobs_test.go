@@ -451,7 +451,11 @@ func TestSingleton_DoesNotBeginOnAStoppingNode(t *testing.T) {
 				var stop sync.WaitGroup
 				defer stop.Wait()
 				if tc.isStopping {
-					stop.Go(func() { must(t, node.Shutdown(t.Context())) })
+					stop.Go(func() {
+						if err := node.Shutdown(t.Context()); err != nil {
+							t.Error(err)
+						}
+					})
 				}
 				time.Sleep(time.Second) // A stopping node is now withdrawing.
 
