@@ -167,7 +167,7 @@ func planNodeRemovals(in *Input, out *Output) []fsm.Command {
 // can rejoin without the record, so the record stays only while it has an effect.
 func recordRetention(in *Input, n *topology.Node, retired bool) time.Duration {
 	t := in.Topology
-	isMissedAsReplica := !n.ForwardOnly && t.KeeperCount() < t.Config.ReplicationFactor
+	isMissedAsReplica := !n.ForwardOnly && t.DataNodeCount() < t.Config.ReplicationFactor
 	switch {
 	case n.Intent == topology.IntentLeave:
 		return 0

@@ -147,7 +147,7 @@ func (t *Topology) SettledNewcomers() (settled []*Node) {
 			empty[n.ID] = true
 		}
 	}
-	if len(settled) > 0 && t.KeeperCount() <= len(t.Partitions)*t.Config.ReplicationFactor {
+	if len(settled) > 0 && t.DataNodeCount() <= len(t.Partitions)*t.Config.ReplicationFactor {
 		t.deleteReplicaHolders(empty)
 		settled = slices.DeleteFunc(settled, func(n *Node) bool { return empty[n.ID] && n.CanTakeReplicas() })
 	}
@@ -181,7 +181,7 @@ func (t *Topology) replicasToKeep(p *Partition, r *Replica) int {
 		})
 	}
 	if n.Draining() {
-		keep = min(keep, t.KeeperCountFor(p))
+		keep = min(keep, t.DataNodeCountFor(p))
 	}
 	return keep
 }

@@ -39,7 +39,7 @@ func (t *Topology) SafeToRestart(nodeID string, absence Absence) StopCheck {
 		if need == NeedNone {
 			return ""
 		}
-		mostRemaining := min(t.Config.ReplicationFactor, t.KeeperCountFor(p)) - 1
+		mostRemaining := min(t.Config.ReplicationFactor, t.DataNodeCountFor(p)) - 1
 		isUnavoidable := (need == NeedLastCopy && mostRemaining < 1) ||
 			(need == NeedWrites && mostRemaining < t.MinInSyncReplicas(p))
 		if isUnavoidable {

@@ -87,7 +87,7 @@ func (t *Topology) LacksStoreFor(p *Partition, n *Node) bool {
 	return hasStore && (storeStays || slices.ContainsFunc(t.Nodes, canTakeStore))
 }
 
-// KeeperCountFor returns the number of nodes that [Node.CanKeepReplicas], and do not lack the store for p.
-func (t *Topology) KeeperCountFor(p *Partition) int {
+// DataNodeCountFor returns the number of nodes that [Node.CanKeepReplicas], and do not lack the store for p.
+func (t *Topology) DataNodeCountFor(p *Partition) int {
 	return CountFunc(t.Nodes, func(n *Node) bool { return n.CanKeepReplicas() && !t.LacksStoreFor(p, n) })
 }

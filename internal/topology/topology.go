@@ -156,8 +156,8 @@ func (t *Topology) ReplicaCounts(nodeID string) (primaries, replicas int) {
 	return primaries, replicas
 }
 
-// KeeperCount returns the number of nodes that [Node.CanKeepReplicas].
-func (t *Topology) KeeperCount() int {
+// DataNodeCount returns the number of nodes that [Node.CanKeepReplicas].
+func (t *Topology) DataNodeCount() int {
 	return CountFunc(t.Nodes, (*Node).CanKeepReplicas)
 }
 

@@ -23,7 +23,7 @@ func RestoreSettings(t *topology.Topology, backup topology.Settings) Configure {
 	if backup.MaxVoters > current.MaxVoters {
 		restored.MaxVoters = backup.MaxVoters
 	}
-	if t.KeeperCount() < backup.ReplicationFactor {
+	if t.DataNodeCount() < backup.ReplicationFactor {
 		return Configure{Settings: restored}
 	}
 

@@ -170,7 +170,7 @@ func awaitsFollower(t *topology.Topology, p *topology.Partition, node string) bo
 	}
 	goesWithoutReplacement := func(id string) bool {
 		n := t.Node(id)
-		return n.RestartTTL != 0 || (n.Draining() && t.KeeperCount() < t.Config.ReplicationFactor)
+		return n.RestartTTL != 0 || (n.Draining() && t.DataNodeCount() < t.Config.ReplicationFactor)
 	}
 	return !goesWithoutReplacement(node) && slices.ContainsFunc(p.Replicas, func(r topology.Replica) bool {
 		isComplete := r.State == topology.ReplicaInSync || r.State == topology.ReplicaLeaving
