@@ -52,7 +52,7 @@ func (n *Node) OnPosition(f func(partition int) (epoch, sequence uint64)) {
 var errPositionWithTables = fmt.Errorf("%w: the program has both OnPosition and tables or locks, and their newest "+
 	"data could be on different replicas: remove OnPosition, or run the tables in another cluster", topology.ErrInvalid)
 
-// ReportImpairment commits the impairment of this process; see leadership.Keeper.ReportImpairment.
+// ReportImpairment commits the impairment of this process; see leadership.Manager.ReportImpairment.
 func (n *Node) ReportImpairment(ctx context.Context, impairment topology.Impairment) error {
 	if !topology.IsValidImpairment(impairment) {
 		return fmt.Errorf("%w: impairment %.80q: use one of the Impairment constants", topology.ErrInvalid, impairment)

@@ -22,13 +22,13 @@ const (
 
 // ReportImpairment commits the impairment of this process. A leader transfers the leadership first, because its
 // Raft log is on the impaired disk. Unlike Operate, it does not wait until this node has applied the entry.
-func (k *Keeper) ReportImpairment(ctx context.Context, impairment topology.Impairment) error {
-	k.Store.SetDiskStuck(impairment == topology.ImpairmentDiskStuck)
+func (m *Manager) ReportImpairment(ctx context.Context, impairment topology.Impairment) error {
+	m.Store.SetDiskStuck(impairment == topology.ImpairmentDiskStuck)
 	if impairment != topology.ImpairmentNone {
-		k.yieldLeadership(ctx, topology.SuspensionFor(impairment))
+		m.yieldLeadership(ctx, topology.SuspensionFor(impairment))
 	}
-	report := fsm.ReportImpairment{Node: k.Self.ID, Incarnation: k.Self.Incarnation, Impairment: impairment}
-	result, err := k.Proposer.ProposeWithin(ctx, reportAttemptTimeout, report)
+	report := fsm.ReportImpairment{Node: m.Self.ID, Incarnation: m.Self.Incarnation, Impairment: impairment}
+	result, err := m.Proposer.ProposeWithin(ctx, reportAttemptTimeout, report)
 	if err != nil {
 		return err
 	}
@@ -36,27 +36,27 @@ func (k *Keeper) ReportImpairment(ctx context.Context, impairment topology.Impai
 }
 
 // yieldLeadership transfers the Raft leadership to a fitter voter, if this node has it.
-func (k *Keeper) yieldLeadership(ctx context.Context, own topology.Suspension) {
-	if !k.Store.IsLeader() {
+func (m *Manager) yieldLeadership(ctx context.Context, own topology.Suspension) {
+	if !m.Store.IsLeader() {
 		return
 	}
 	ctx, cancel := context.WithTimeout(ctx, stepDownTimeout)
 	defer cancel()
-	if err := k.Store.TransferToFitter(ctx, own.Fitness()); err != nil {
-		k.Logger.Debug("suspended leader has not transferred the leadership yet", "error", err)
+	if err := m.Store.TransferToFitter(ctx, own.Fitness()); err != nil {
+		m.Logger.Debug("suspended leader has not transferred the leadership yet", "error", err)
 	}
 }
 
 // AvoidSuspendedLeadership transfers the leadership whenever this node has it while it is suspended. The node may win
 // a later election, or another voter may recover.
-func (k *Keeper) AvoidSuspendedLeadership(ctx context.Context) error {
-	changed, unsubscribe := k.ClusterChanged.Subscribe()
+func (m *Manager) AvoidSuspendedLeadership(ctx context.Context) error {
+	changed, unsubscribe := m.ClusterChanged.Subscribe()
 	defer unsubscribe()
 	for ctx.Err() == nil {
-		self := k.Store.Topology().Node(k.Self.ID)
-		isRegistered := self != nil && self.Process() == k.Self.Process()
-		if isRegistered && self.Suspension.Fitness() < topology.Fit && k.Store.IsLeader() {
-			k.yieldLeadership(ctx, self.Suspension)
+		self := m.Store.Topology().Node(m.Self.ID)
+		isRegistered := self != nil && self.Process() == m.Self.Process()
+		if isRegistered && self.Suspension.Fitness() < topology.Fit && m.Store.IsLeader() {
+			m.yieldLeadership(ctx, self.Suspension)
 			wakeup.Sleep(ctx, stepDownRetryInterval)
 			continue
 		}

@@ -1,9 +1,9 @@
 // Package leadership turns the evidence of gossip and leases into elections and changes of voters.
 // It is not public API.
 //
-// Suppose that the leader crashes. Gossip sees its connections close, and wakes [Keeper.RunElector] on each voter. One
+// Suppose that the leader crashes. Gossip sees its connections close, and wakes [Manager.RunElector] on each voter. One
 // of them campaigns without waiting for Raft's timeout; election.Elector decides which. On the winner,
-// [Keeper.ReconcileVoters] later gives the lost vote to another node.
+// [Manager.ReconcileVoters] later gives the lost vote to another node.
 package leadership
 
 import (
@@ -37,9 +37,9 @@ const (
 	nonVoterCrashReportDelay = time.Second
 )
 
-// Keeper does one node's part in keeping a leader and voters.
+// Manager does one node's part in keeping a leader and voters.
 // Set the exported fields before the first call. Its methods are safe for concurrent use.
-type Keeper struct {
+type Manager struct {
 	Self           *topology.Node
 	Store          *raftstore.Store
 	Gossip         *gossip.Gossip
@@ -53,16 +53,16 @@ type Keeper struct {
 }
 
 // ReconcileVoters keeps the Raft configuration consistent with the topology while this node is the leader.
-func (k *Keeper) ReconcileVoters(ctx context.Context) error {
-	changed, unsubscribe := k.ClusterChanged.Subscribe()
+func (m *Manager) ReconcileVoters(ctx context.Context) error {
+	changed, unsubscribe := m.ClusterChanged.Subscribe()
 	defer unsubscribe()
 	timer := time.NewTimer(voterReconcileInterval)
 	defer timer.Stop()
 	for {
-		if k.Store.IsLeader() {
+		if m.Store.IsLeader() {
 			timer.Reset(voterReconcileInterval)
-			if err := k.Store.ReconcileVoters(ctx, k.liveness()); err != nil && ctx.Err() == nil {
-				k.Logger.Debug("voters not reconciled", "error", err)
+			if err := m.Store.ReconcileVoters(ctx, m.liveness()); err != nil && ctx.Err() == nil {
+				m.Logger.Debug("voters not reconciled", "error", err)
 			}
 		}
 		select {
@@ -76,45 +76,45 @@ func (k *Keeper) ReconcileVoters(ctx context.Context) error {
 
 // liveness returns a snapshot of which nodes are alive. A node is alive if it renews its lease, or
 // if gossip reports it as alive.
-func (k *Keeper) liveness() func(uuid string) bool {
+func (m *Manager) liveness() func(uuid string) bool {
 	alive := make(map[string]bool)
-	for _, n := range k.Store.Topology().Nodes {
-		gossiped, _ := k.Gossip.Member(n.UUID)
-		alive[n.UUID] = k.Leases.StateOf(n).Renewing || gossiped.State == topology.MemberAlive
+	for _, n := range m.Store.Topology().Nodes {
+		gossiped, _ := m.Gossip.Member(n.UUID)
+		alive[n.UUID] = m.Leases.StateOf(n).Renewing || gossiped.State == topology.MemberAlive
 	}
 	return func(uuid string) bool { return alive[uuid] }
 }
 
 // TransferLeadership hands the Raft leadership to another voter, and logs a failure.
-func (k *Keeper) TransferLeadership(ctx context.Context) {
-	if err := k.Store.TransferLeadership(ctx); err != nil {
-		k.Logger.Warn("leadership was not handed over", "error", err)
+func (m *Manager) TransferLeadership(ctx context.Context) {
+	if err := m.Store.TransferLeadership(ctx); err != nil {
+		m.Logger.Warn("leadership was not handed over", "error", err)
 	}
 }
 
 // ReportCrash sends a crash that this node witnessed to all voters, because any of them may
 // be the next leader. Voters detect each other's crashes directly, so a voter's crash is reported
 // only if they seem to have missed it. Reports from all witnesses would take CPU from the failover.
-func (k *Keeper) ReportCrash(ctx context.Context, crash topology.CrashReport) {
-	if slices.Contains(k.Store.Voters(), crash.UUID) {
+func (m *Manager) ReportCrash(ctx context.Context, crash topology.CrashReport) {
+	if slices.Contains(m.Store.Voters(), crash.UUID) {
 		delay := nonVoterCrashReportDelay
-		if k.Store.IsVoter() {
+		if m.Store.IsVoter() {
 			delay = voterCrashReportDelay
 		}
 		wakeup.Sleep(ctx, delay)
-		if n := k.Peers.Topology().NodeByUUID(crash.UUID); n != nil && n.State != topology.NodeActive {
+		if n := m.Peers.Topology().NodeByUUID(crash.UUID); n != nil && n.State != topology.NodeActive {
 			return
 		}
 	}
 	ctx, cancel := context.WithTimeout(ctx, crashReportTimeout)
 	defer cancel()
 	var reports sync.WaitGroup
-	for _, server := range k.Store.Servers() {
-		if server.UUID == k.Self.UUID || server.UUID == crash.UUID {
+	for _, server := range m.Store.Servers() {
+		if server.UUID == m.Self.UUID || server.UUID == crash.UUID {
 			continue
 		}
 		reports.Go(func() {
-			_ = k.Client.Crash(ctx, k.Peers.ServerAddr(server), crash) // Other witnesses also report the crash.
+			_ = m.Client.Crash(ctx, m.Peers.ServerAddr(server), crash) // Other witnesses also report the crash.
 		})
 	}
 	reports.Wait()
@@ -122,13 +122,13 @@ func (k *Keeper) ReportCrash(ctx context.Context, crash topology.CrashReport) {
 
 // Crash implements peer.Handler. It passes a crash report on to gossip. A remote caller must be
 // the node that witnessed the crash.
-func (k *Keeper) Crash(ctx context.Context, crash topology.CrashReport) error {
+func (m *Manager) Crash(ctx context.Context, crash topology.CrashReport) error {
 	if caller, isRemote := peer.CallerOf(ctx); isRemote {
-		if err := k.Peers.AuthenticateCaller(caller, crash.Witness); err != nil {
+		if err := m.Peers.AuthenticateCaller(caller, crash.Witness); err != nil {
 			return err
 		}
 	}
-	k.Gossip.Report(crash)
+	m.Gossip.Report(crash)
 	return nil
 }
 
@@ -138,19 +138,19 @@ const SpareDelay = time.Second
 
 // KeepSpares prepares a voter for becoming the leader: it keeps spare connections to the active nodes that do not vote.
 // The few connections to voters are dialed when needed, because a spare that has silently broken would delay a quorum.
-func (k *Keeper) KeepSpares(ctx context.Context) error {
-	changed, unsubscribe := k.Store.Subscribe()
+func (m *Manager) KeepSpares(ctx context.Context) error {
+	changed, unsubscribe := m.Store.Subscribe()
 	defer unsubscribe()
 	for wakeup.Sleep(ctx, SpareDelay) {
 		var targets []peer.SpareTarget
-		if voters := k.Store.Voters(); slices.Contains(voters, k.Self.UUID) {
-			for _, n := range lease.ActiveNodes(k.Store.Topology()) {
+		if voters := m.Store.Voters(); slices.Contains(voters, m.Self.UUID) {
+			for _, n := range lease.ActiveNodes(m.Store.Topology()) {
 				if !slices.Contains(voters, n.UUID) {
 					targets = append(targets, peer.SpareTarget{Addr: n.Addr, Registration: n.Registration})
 				}
 			}
 		}
-		if complete := k.Port.KeepSpares(ctx, targets); complete {
+		if complete := m.Port.KeepSpares(ctx, targets); complete {
 			wakeup.Wait(ctx, changed)
 		}
 	}
@@ -161,13 +161,13 @@ func (k *Keeper) KeepSpares(ctx context.Context) error {
 const preVoteTimeout = time.Second
 
 // RunElector executes the decisions of an election.Elector until ctx is canceled.
-func (k *Keeper) RunElector(ctx context.Context) error {
-	changed, unsubscribe := k.ClusterChanged.Subscribe()
+func (m *Manager) RunElector(ctx context.Context) error {
+	changed, unsubscribe := m.ClusterChanged.Subscribe()
 	defer unsubscribe()
 	timer := time.NewTimer(0)
 	defer timer.Stop()
 	started := time.Now()
-	elector := election.Elector{Self: k.Self.UUID}
+	elector := election.Elector{Self: m.Self.UUID}
 	for {
 		select {
 		case <-ctx.Done():
@@ -177,24 +177,24 @@ func (k *Keeper) RunElector(ctx context.Context) error {
 		}
 		// Read the term before the leader, so that a decision about an old leader never applies
 		// to a newer term.
-		term := k.Store.Term()
-		action, recheckAfter := elector.Next(k.observeElection(term, started))
+		term := m.Store.Term()
+		action, recheckAfter := elector.Next(m.observeElection(term, started))
 
 		var err error
 		switch action {
 		case election.Campaign:
-			_, err = k.Store.CampaignInTerm(ctx, term)
+			_, err = m.Store.CampaignInTerm(ctx, term)
 		case election.PreVote:
 			timeout := preVoteTimeout
-			if leader, _ := k.Store.Leader(); leader != "" && !k.Leases.PingsStopped(term) {
+			if leader, _ := m.Store.Leader(); leader != "" && !m.Leases.PingsStopped(term) {
 				timeout = lease.FastRoundTrip // The leader is only slow, so its successor must be faster.
 			}
 			preVoteCtx, cancel := context.WithTimeout(ctx, timeout)
-			_, err = k.Store.PreVote(preVoteCtx)
+			_, err = m.Store.PreVote(preVoteCtx)
 			cancel()
 		}
 		if err != nil {
-			k.Logger.Debug("campaign failed", "error", err)
+			m.Logger.Debug("campaign failed", "error", err)
 		}
 		if recheckAfter > 0 {
 			timer.Reset(recheckAfter)
@@ -204,20 +204,20 @@ func (k *Keeper) RunElector(ctx context.Context) error {
 
 // observeElection collects the input of the Elector. It runs on every node after every change,
 // so it looks up only the voters and the leader in gossip.
-func (k *Keeper) observeElection(term uint64, started time.Time) election.Observation {
-	leader, _ := k.Store.Leader()
-	voters := k.Store.Voters()
+func (m *Manager) observeElection(term uint64, started time.Time) election.Observation {
+	leader, _ := m.Store.Leader()
+	voters := m.Store.Voters()
 	var members []topology.Member
 	for _, uuid := range append(slices.Clip(voters), leader) {
-		if gossiped, ok := k.Gossip.Member(uuid); ok {
+		if gossiped, ok := m.Gossip.Member(uuid); ok {
 			members = append(members, gossiped)
 		}
 	}
 	return election.Observation{
 		Now:          time.Since(started),
 		Leader:       leader,
-		LeaderSilent: k.Leases.LeaderSilent(term),
-		Lease:        k.Leases.Durations().Current,
+		LeaderSilent: m.Leases.LeaderSilent(term),
+		Lease:        m.Leases.Durations().Current,
 		Voters:       voters,
 		Members:      members,
 	}
