@@ -101,8 +101,8 @@ func (r *record) validReplicas(found bookmark) map[int]savedProgress {
 	return valid
 }
 
-// bookmarkKeeper checks and advances the bookmark of a backend. It is safe for concurrent use.
-type bookmarkKeeper struct {
+// bookmarkTracker checks and advances the bookmark of a backend. It is safe for concurrent use.
+type bookmarkTracker struct {
 	backend    Bookmarker
 	path       string // of the record, or "" for a volatile store, which no later process trusts
 	start      uint64
@@ -128,164 +128,164 @@ type bookmarkKeeper struct {
 
 // open compares the database with DataDir, and returns what still holds of the state that the last process has left.
 // The caller must advance the bookmark before any change, so that the result counts only once.
-func (k *bookmarkKeeper) open(ctx context.Context) (savedState, error) {
-	last, err := k.readRecord()
+func (t *bookmarkTracker) open(ctx context.Context) (savedState, error) {
+	last, err := t.readRecord()
 	if err != nil {
 		return savedState{}, err
 	}
 	if last != nil {
-		if last.Start+1 != k.start {
+		if last.Start+1 != t.start {
 			last.Replicas = nil
 		}
 		// After a power failure the database is often not up yet. A start that fails for that reason loses no position.
-		if err := k.writeRecord(ctx, last.Bookmark, last.savedState); err != nil {
+		if err := t.writeRecord(ctx, last.Bookmark, last.savedState); err != nil {
 			return savedState{}, err
 		}
 	}
-	text, err := k.read(ctx)
+	text, err := t.read(ctx)
 	if err != nil {
 		return savedState{}, err
 	}
 	switch found := parseBookmark(text); {
 	case last == nil: // The node is new, or its build had no bookmarks. Nothing says that the data is old.
-		k.formerCluster = found.Cluster
+		t.formerCluster = found.Cluster
 	case found.continues(last.Bookmark):
-		k.expected.Store(&last.Bookmark)
+		t.expected.Store(&last.Bookmark)
 		last.Replicas = last.validReplicas(found)
 		if !last.HasStopped {
-			k.afterCrash = found
+			t.afterCrash = found
 		}
 		return last.savedState, nil
 	default:
-		if err := k.reportLoss(); err != nil {
+		if err := t.reportLoss(); err != nil {
 			return savedState{}, err
 		}
 	}
-	return savedState{}, k.adopt(ctx, text)
+	return savedState{}, t.adopt(ctx, text)
 }
 
 // verify returns nil if the database has not been emptied or replaced. Otherwise it reports that as a loss of data, and
-// returns errDataReplaced. A nil keeper verifies nothing.
-func (k *bookmarkKeeper) verify(ctx context.Context) error {
-	if k == nil {
+// returns errDataReplaced. A nil tracker verifies nothing.
+func (t *bookmarkTracker) verify(ctx context.Context) error {
+	if t == nil {
 		return nil
 	}
-	expected := k.expected.Load() // The bookmark may advance during the read, but not before this.
-	text, err := k.read(ctx)
+	expected := t.expected.Load() // The bookmark may advance during the read, but not before this.
+	text, err := t.read(ctx)
 	if err != nil || (expected != nil && parseBookmark(text).continues(*expected)) {
 		return err
 	}
-	return k.whileWriting(ctx, func() error {
-		_, err := k.check(ctx)
+	return t.whileWriting(ctx, func() error {
+		_, err := t.check(ctx)
 		return err
 	})
 }
 
 // advance increments the bookmark, which turns all earlier dumps into older data.
-func (k *bookmarkKeeper) advance(ctx context.Context) error {
-	return k.whileWriting(ctx, func() error { return k.increment(ctx, k.stateForCrash()) })
+func (t *bookmarkTracker) advance(ctx context.Context) error {
+	return t.whileWriting(ctx, func() error { return t.increment(ctx, t.stateForCrash()) })
 }
 
-// erase removes the progress of a replica from DataDir. The caller has made it unknown. A nil keeper has saved none.
-func (k *bookmarkKeeper) erase(ctx context.Context, partition int) error {
-	if k == nil {
+// erase removes the progress of a replica from DataDir. The caller has made it unknown. A nil tracker has saved none.
+func (t *bookmarkTracker) erase(ctx context.Context, partition int) error {
+	if t == nil {
 		return nil
 	}
-	return k.whileWriting(ctx, func() error {
-		if _, isSaved := k.saved[partition]; !isSaved {
+	return t.whileWriting(ctx, func() error {
+		if _, isSaved := t.saved[partition]; !isSaved {
 			return nil
 		}
-		return k.increment(ctx, k.stateForCrash())
+		return t.increment(ctx, t.stateForCrash())
 	})
 }
 
 // close advances the bookmark for the last time, and leaves the progress of the replicas to the next process.
-func (k *bookmarkKeeper) close(ctx context.Context, state savedState) error {
-	if err := k.beginWriting(ctx); err != nil { // It never ends, so nothing overwrites the record.
+func (t *bookmarkTracker) close(ctx context.Context, state savedState) error {
+	if err := t.beginWriting(ctx); err != nil { // It never ends, so nothing overwrites the record.
 		return err
 	}
-	return k.increment(ctx, state)
+	return t.increment(ctx, state)
 }
 
-func (k *bookmarkKeeper) beginWriting(ctx context.Context) error {
+func (t *bookmarkTracker) beginWriting(ctx context.Context) error {
 	select {
-	case k.writing <- struct{}{}:
+	case t.writing <- struct{}{}:
 		return nil
 	case <-ctx.Done():
 		return ctx.Err()
 	}
 }
 
-func (k *bookmarkKeeper) whileWriting(ctx context.Context, f func() error) error {
-	if err := k.beginWriting(ctx); err != nil {
+func (t *bookmarkTracker) whileWriting(ctx context.Context, f func() error) error {
+	if err := t.beginWriting(ctx); err != nil {
 		return err
 	}
-	defer func() { <-k.writing }()
+	defer func() { <-t.writing }()
 	return f()
 }
 
-func (k *bookmarkKeeper) increment(ctx context.Context, state savedState) error {
-	found, err := k.check(ctx)
+func (t *bookmarkTracker) increment(ctx context.Context, state savedState) error {
+	found, err := t.check(ctx)
 	if err != nil {
 		return err
 	}
-	next := bookmark{ID: found.ID, Count: found.Count + 1, Cluster: cmp.Or(clusterTag(k.clusterID()), found.Cluster)}
-	return k.replace(ctx, found.String(), next, state)
+	next := bookmark{ID: found.ID, Count: found.Count + 1, Cluster: cmp.Or(clusterTag(t.clusterID()), found.Cluster)}
+	return t.replace(ctx, found.String(), next, state)
 }
 
 // check returns the stored bookmark if it is valid. Otherwise it reports the loss, once, and replaces the bookmark.
-func (k *bookmarkKeeper) check(ctx context.Context) (bookmark, error) {
-	text, err := k.read(ctx)
+func (t *bookmarkTracker) check(ctx context.Context) (bookmark, error) {
+	text, err := t.read(ctx)
 	if err != nil {
 		return bookmark{}, err
 	}
-	if expected := k.expected.Load(); expected != nil {
+	if expected := t.expected.Load(); expected != nil {
 		if found := parseBookmark(text); found.continues(*expected) {
 			return found, nil
 		}
-		if err := k.reportLoss(); err != nil {
+		if err := t.reportLoss(); err != nil {
 			return bookmark{}, err
 		}
-		k.expected.Store(nil)
+		t.expected.Store(nil)
 	}
-	if err := k.adopt(ctx, text); err != nil {
+	if err := t.adopt(ctx, text); err != nil {
 		return bookmark{}, err
 	}
 	return bookmark{}, errDataReplaced
 }
 
 // distrust reports a loss of data although the bookmark is valid, and replaces the bookmark.
-func (k *bookmarkKeeper) distrust(ctx context.Context) error {
-	if err := k.reportLoss(); err != nil {
+func (t *bookmarkTracker) distrust(ctx context.Context) error {
+	if err := t.reportLoss(); err != nil {
 		return err
 	}
-	return k.whileWriting(ctx, func() error {
-		k.expected.Store(nil)
-		_, err := k.check(ctx)
+	return t.whileWriting(ctx, func() error {
+		t.expected.Store(nil)
+		_, err := t.check(ctx)
 		return err
 	})
 }
 
-func (k *bookmarkKeeper) reportLoss() error {
-	k.logger.Warn("the store's database was emptied or replaced by an older one; the replicas will copy again")
-	return k.recordLoss()
+func (t *bookmarkTracker) reportLoss() error {
+	t.logger.Warn("the store's database was emptied or replaced by an older one; the replicas will copy again")
+	return t.recordLoss()
 }
 
 // adopt gives the database a bookmark that no dump has.
-func (k *bookmarkKeeper) adopt(ctx context.Context, old string) error {
-	return k.replace(ctx, old, bookmark{ID: rand.Text(), Cluster: parseBookmark(old).Cluster}, savedState{})
+func (t *bookmarkTracker) adopt(ctx context.Context, old string) error {
+	return t.replace(ctx, old, bookmark{ID: rand.Text(), Cluster: parseBookmark(old).Cluster}, savedState{})
 }
 
 // replace stores a bookmark in the database, and then in DataDir.
-func (k *bookmarkKeeper) replace(ctx context.Context, old string, next bookmark, state savedState) error {
+func (t *bookmarkTracker) replace(ctx context.Context, old string, next bookmark, state savedState) error {
 	if err := ctx.Err(); err != nil { // No record would follow, and the one in DataDir would lose its positions.
 		return err
 	}
-	err := k.calls.run(ctx, methodSwap, allPartitions, func(*call) error {
-		if err := k.backend.SwapBookmark(ctx, old, next.String()); err != nil {
+	err := t.calls.run(ctx, methodSwap, allPartitions, func(*call) error {
+		if err := t.backend.SwapBookmark(ctx, old, next.String()); err != nil {
 			return err
 		}
-		text, err := k.read(ctx)
+		text, err := t.read(ctx)
 		if err == nil && text != next.String() {
 			err = fmt.Errorf("the database has %.80q instead of %q: "+
 				"give each node a database of its own, and check both methods of the bookmark", text, next)
@@ -295,28 +295,28 @@ func (k *bookmarkKeeper) replace(ctx context.Context, old string, next bookmark,
 	if err != nil {
 		return err
 	}
-	k.expected.Store(&next)
-	return k.writeRecord(ctx, next, state)
+	t.expected.Store(&next)
+	return t.writeRecord(ctx, next, state)
 }
 
-func (k *bookmarkKeeper) writeRecord(ctx context.Context, stored bookmark, state savedState) error {
-	if k.path == "" || ctx.Err() != nil { // A node that has stopped waiting no longer has the lock of DataDir.
+func (t *bookmarkTracker) writeRecord(ctx context.Context, stored bookmark, state savedState) error {
+	if t.path == "" || ctx.Err() != nil { // A node that has stopped waiting no longer has the lock of DataDir.
 		return ctx.Err()
 	}
 	// After an error, the file may be either record.
-	maps.Copy(k.saved, state.Replicas)
-	content, _ := json.Marshal(record{recordFormat, stored, k.start, state}) // It has only numbers and a string.
-	if err := fsutil.WriteDurably(k.path, content); err != nil {
+	maps.Copy(t.saved, state.Replicas)
+	content, _ := json.Marshal(record{recordFormat, stored, t.start, state}) // It has only numbers and a string.
+	if err := fsutil.WriteDurably(t.path, content); err != nil {
 		return err
 	}
-	clear(k.saved)
-	maps.Copy(k.saved, state.Replicas)
+	clear(t.saved)
+	maps.Copy(t.saved, state.Replicas)
 	return nil
 }
 
-func (k *bookmarkKeeper) read(ctx context.Context) (text string, err error) {
+func (t *bookmarkTracker) read(ctx context.Context) (text string, err error) {
 	err = guard.Isolate(func() (err error) {
-		text, err = k.backend.Bookmark(ctx)
+		text, err = t.backend.Bookmark(ctx)
 		return err
 	})
 	if err != nil {
@@ -326,19 +326,19 @@ func (k *bookmarkKeeper) read(ctx context.Context) (text string, err error) {
 }
 
 // readRecord returns nil if DataDir has no record.
-func (k *bookmarkKeeper) readRecord() (last *record, err error) {
-	content, err := os.ReadFile(k.path)
-	if k.path == "" || errors.Is(err, fs.ErrNotExist) {
+func (t *bookmarkTracker) readRecord() (last *record, err error) {
+	content, err := os.ReadFile(t.path)
+	if t.path == "" || errors.Is(err, fs.ErrNotExist) {
 		return nil, nil
 	} else if err != nil {
 		return nil, err
 	}
 	if err := json.Unmarshal(content, &last); err != nil || last == nil {
-		return nil, fmt.Errorf("%s is damaged: delete it, and call ReportDataLoss if the database may be old", k.path)
+		return nil, fmt.Errorf("%s is damaged: delete it, and call ReportDataLoss if the database may be old", t.path)
 	}
 	if last.Format != recordFormat {
 		return nil, fmt.Errorf("%w: %s has format %d, and this build reads %d: run the build that wrote it",
-			clusterkit.ErrIncompatibleVersion, k.path, last.Format, recordFormat)
+			clusterkit.ErrIncompatibleVersion, t.path, last.Format, recordFormat)
 	}
 	return last, nil
 }

@@ -67,7 +67,7 @@ func (s *Store) open(start uint64, isVolatile bool, recordLoss func() error) (er
 	if !hasBookmark {
 		return nil
 	}
-	s.bookmarks = &bookmarkKeeper{
+	s.bookmarks = &bookmarkTracker{
 		backend: bookmarker, path: path, start: start, recordLoss: recordLoss, logger: s.logger, calls: s.calls,
 		stateForCrash: s.stateForCrash, clusterID: func() string { return s.ownership.Topology().ClusterID },
 		writing: make(chan struct{}, 1), saved: make(map[int]savedProgress),

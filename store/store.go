@@ -123,7 +123,7 @@ type Store struct {
 
 	links     links
 	calls     *callMonitor
-	bookmarks *bookmarkKeeper // nil unless the backend is a Bookmarker
+	bookmarks *bookmarkTracker // nil unless the backend is a Bookmarker
 	// predecessor is the last registered process whose writes the bookmark has vouched for at the start, or 0.
 	predecessor uint64
 	reads       readChecks
