@@ -20,12 +20,12 @@ type record struct {
 	acceptingAt time.Time // when the topology last began to let all those partitions accept writes
 	wasCutOff   bool      // this node has been down since the commit, so it has applied other commits late
 
-	shortfalls   []shortfall // the partitions that still lack a replica
-	replicatedAt time.Time   // when the last shortfall ended
+	underReplicated []underReplicatedPartition // the partitions that still lack a replica
+	replicatedAt    time.Time                  // when the last of them regained it
 }
 
-// shortfall is a partition that has lost an in-sync replica.
-type shortfall struct {
+// underReplicatedPartition is a partition that has lost an in-sync replica.
+type underReplicatedPartition struct {
 	partition int
 	inSync    int // the number of in-sync replicas before the failover
 }
@@ -47,11 +47,11 @@ func newRecord(before, after *topology.Topology, n *topology.Node, now time.Time
 			rec.Partitions = append(rec.Partitions, Partition{Index: i, OldPrimary: p.Primary})
 		}
 		if replica.State == topology.ReplicaInSync {
-			rec.shortfalls = append(rec.shortfalls, shortfall{partition: i, inSync: before.ActiveInSync(p)})
+			rec.underReplicated = append(rec.underReplicated, underReplicatedPartition{partition: i, inSync: before.ActiveInSync(p)})
 		}
 	}
 	rec.PartitionCount = len(rec.interrupted)
-	if len(rec.shortfalls) == 0 {
+	if len(rec.underReplicated) == 0 {
 		rec.replicatedAt = now
 	}
 	rec.advance(0, after, now)
@@ -65,7 +65,7 @@ func (rec *record) advance(checked uint64, t *topology.Topology, now time.Time) 
 		changed = rec.followPrimaries(t)
 		changed = rec.followRefusal(t, now) || changed
 	}
-	return rec.followShortfalls(checked, t, now) || changed
+	return rec.followReplication(checked, t, now) || changed
 }
 
 // followPrimaries records the first primary of each partition that was offline.
@@ -97,20 +97,20 @@ func (rec *record) followRefusal(t *topology.Topology, now time.Time) (changed b
 	return true
 }
 
-// followShortfalls reports whether the last shortfall has ended. It skips the partitions that have not changed after
+// followReplication reports whether the last partition has regained its replicas. It skips those unchanged since
 // the version checked.
-func (rec *record) followShortfalls(checked uint64, t *topology.Topology, now time.Time) (ended bool) {
-	if len(rec.shortfalls) == 0 {
+func (rec *record) followReplication(checked uint64, t *topology.Topology, now time.Time) (ended bool) {
+	if len(rec.underReplicated) == 0 {
 		return false
 	}
-	rec.shortfalls = slices.DeleteFunc(rec.shortfalls, func(s shortfall) bool {
+	rec.underReplicated = slices.DeleteFunc(rec.underReplicated, func(s underReplicatedPartition) bool {
 		p := t.Partitions[s.partition]
 		return p.Version > checked && p.Primary != "" && t.ActiveInSync(p) >= min(s.inSync, t.Config.ReplicationFactor)
 	})
-	if len(rec.shortfalls) > 0 {
+	if len(rec.underReplicated) > 0 {
 		return false
 	}
-	rec.shortfalls = nil
+	rec.underReplicated = nil
 	rec.replicatedAt = now
 	return true
 }
