@@ -39,7 +39,7 @@ func (s *scheduler) planDrainHandovers(out *Output) (cmds []fsm.Command) {
 		}
 		for _, id := range d.add {
 			n := s.topo.Node(id)
-			canTakeRole := failingCopies[id] == nil && n.CanBecomePrimary() && s.topo.Shortfall(d.Partition, n) == 0
+			canTakeRole := failingCopies[id] == nil && n.CanBecomePrimary() && s.topo.Penalty(d.Partition, n) == 0
 			if !isBlocked && canTakeRole && s.hasRoom(n, d.Partition) {
 				targets[d.Index] = append(targets[d.Index], s.model.index[id])
 			}

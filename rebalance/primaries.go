@@ -86,11 +86,11 @@ func primaryCandidates(in *Input, model *placementModel, p *topology.Partition) 
 		}
 	}
 	if primary := in.Topology.Node(p.Primary); primary != nil {
-		current := model.topo.Shortfall(p, primary)
+		current := model.topo.Penalty(p, primary)
 		isLessSuitable := func(k int32) bool {
 			// A node that has lost one partition gets no other in exchange, which would restart a healthy job.
 			n := model.nodes[k]
-			return model.topo.Shortfall(p, n) > current ||
+			return model.topo.Penalty(p, n) > current ||
 				(n.Suspension.InForce() && !primary.Suspension.InForce())
 		}
 		candidates = slices.DeleteFunc(candidates, isLessSuitable)

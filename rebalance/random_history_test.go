@@ -143,7 +143,7 @@ func (h *randomHistory) checkRolesFollowWork() {
 		for _, r := range p.Replicas {
 			n, primary := h.topo.Node(r.Node), h.topo.Node(p.Primary)
 			if primary != nil && !hasPinnedPrimary(p) && mayTakeRole(&r, n) &&
-				h.topo.Shortfall(p, n) < h.topo.Shortfall(p, primary) {
+				h.topo.Penalty(p, n) < h.topo.Penalty(p, primary) {
 				h.t.Fatalf("%s stays on %s, although %s is more suitable", p.ID, p.Primary, n.ID)
 			}
 		}

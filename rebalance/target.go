@@ -80,7 +80,7 @@ func newPlacementModel(in *Input) *placementModel {
 // makes them uneven. That is then a conflict only if the pins of an operator would cause it too.
 func (m *placementModel) solve() placement.Placement {
 	target := placement.Replicas(m.problem)
-	if m.topo.HasShortfall() {
+	if m.topo.HasPenalty() {
 		target.Conflicts = slices.DeleteFunc(target.Conflicts, func(c placement.Conflict) bool {
 			mayBeIntended := c.Kind == placement.ReplicasUneven || c.Kind == placement.PinsShareZone
 			return mayBeIntended && !m.manualPinsCause(c)

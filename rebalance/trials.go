@@ -50,7 +50,7 @@ func startTrial(in *Input, n *topology.Node) (next topology.Suspension, isDue bo
 func suitsTrial(in *Input, p *topology.Partition, n *topology.Node) bool {
 	t, recovered := in.Topology, *n
 	recovered.Suspension = topology.Suspension{}
-	if p.Primary == "" || !n.Suspension.Covers(p.Index) || t.Shortfall(p, &recovered) > 0 {
+	if p.Primary == "" || !n.Suspension.Covers(p.Index) || t.Penalty(p, &recovered) > 0 {
 		return false
 	}
 	isPinned := p.Replica(p.Primary).Pin != topology.PinNone

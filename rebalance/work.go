@@ -10,7 +10,7 @@ import (
 
 // Primaries leave unsuitable nodes
 //
-// topology.Shortfall ranks the nodes for each partition. Suppose that a job keeps failing on one node, and the leader
+// topology.Penalty ranks the nodes for each partition. Suppose that a job keeps failing on one node, and the leader
 // has suspended it. Three rules bring its partitions to the other nodes:
 //
 //  1. A primary role moves to a more suitable in-sync replica, and balancing never gives it to a less suitable one.
@@ -31,7 +31,7 @@ func declaredFact(n *topology.Node) fact {
 // awaitsDeclarations reports whether nodes may be about to declare more: a new node that lacks routes or jobs of
 // another, or any node while they differ in their suitability.
 func (s *scheduler) awaitsDeclarations(out *Output) bool {
-	hasShortfall, most := s.topo.HasShortfall(), 0
+	hasPenalty, most := s.topo.HasPenalty(), 0
 	for _, n := range s.model.nodes {
 		most = max(most, len(n.Workloads))
 	}
@@ -39,7 +39,7 @@ func (s *scheduler) awaitsDeclarations(out *Output) bool {
 		if len(n.Workloads) < most && s.in.hasJustJoined(n, out) {
 			return true
 		}
-		return hasShortfall && n.State == topology.NodeActive && !n.Suspension.InForce() &&
+		return hasPenalty && n.State == topology.NodeActive && !n.Suspension.InForce() &&
 			!s.in.hasHeldFor(declaredFact(n), declarationQuietPeriod, out)
 	})
 }
@@ -53,7 +53,7 @@ func (in *Input) hasJustJoined(n *topology.Node, out *Output) bool {
 // leaveUnsuitableNodes moves primary roles to more suitable replicas. Unlike balancing, it does not wait for the
 // copies of other partitions, because the work is not being done until then.
 func (s *scheduler) leaveUnsuitableNodes() {
-	if !s.topo.HasShortfall() {
+	if !s.topo.HasPenalty() {
 		return
 	}
 	leaving := make(map[int][]string, len(s.diffs))
@@ -66,9 +66,9 @@ func (s *scheduler) leaveUnsuitableNodes() {
 		if budget <= 0 || p.Move != nil || p.Primary == "" || hasPinnedPrimary(p) {
 			continue
 		}
-		current := s.topo.Shortfall(p, s.topo.Node(p.Primary))
+		current := s.topo.Penalty(p, s.topo.Node(p.Primary))
 		to := fsm.BestPrimary(s.topo, p, roles, func(r *topology.Replica, n *topology.Node) bool {
-			return s.topo.Shortfall(p, n) < current && mayTakeRole(r, n) &&
+			return s.topo.Penalty(p, n) < current && mayTakeRole(r, n) &&
 				!slices.Contains(leaving[p.Index], n.ID)
 		})
 		if to != nil {
@@ -90,7 +90,7 @@ type workConstraints struct {
 // constrainByWork applies workConstraints to all replicas that no operator has pinned. It must run after all other
 // constraints are in the model.
 func (m *placementModel) constrainByWork(t *topology.Topology) {
-	if !m.topo.HasShortfall() || len(m.nodes) == 0 {
+	if !m.topo.HasPenalty() || len(m.nodes) == 0 {
 		return
 	}
 	// One node with data ends rule 3 for all partitions. Otherwise each move could change whether the rule applies.
@@ -106,42 +106,42 @@ func (m *placementModel) constrainByWork(t *topology.Topology) {
 	}
 }
 
-// constrain finds the highest shortfall that the replicas of p should have, and keeps a replica that is better still.
+// constrain finds the highest penalty that the replicas of p should have, and keeps a replica that is better still.
 func (c *workConstraints) constrain(p *topology.Partition) {
 	problem := &c.model.problem
-	shortfalls := c.shortfalls(p)
-	worst := slices.Max(shortfalls)
-	if slices.Min(shortfalls) == worst {
+	penalties := c.penalties(p)
+	worst := slices.Max(penalties)
+	if slices.Min(penalties) == worst {
 		return
 	}
 	available := c.availableNodes(p)
 	limit := worst
 	if c.attracts {
 		for _, k := range available {
-			limit = min(limit, shortfalls[k])
+			limit = min(limit, penalties[k])
 		}
 	}
-	best := c.bestHolder(p, shortfalls)
+	best := c.bestHolder(p, penalties)
 	if best >= 0 && problem.ReplicationFactor == 1 {
-		limit = min(limit, shortfalls[best]) // Unlike a pin, this lets the only replica move to an equal node.
+		limit = min(limit, penalties[best]) // Unlike a pin, this lets the only replica move to an equal node.
 	}
 	if limit < worst {
 		c.confine(p, slices.DeleteFunc(available, func(k int32) bool {
-			return shortfalls[k] > limit && !slices.Contains(problem.Pinned[p.Index], k)
+			return penalties[k] > limit && !slices.Contains(problem.Pinned[p.Index], k)
 		}))
 	}
-	if pinned := problem.Pinned[p.Index]; best >= 0 && shortfalls[best] < limit && !slices.Contains(pinned, best) {
+	if pinned := problem.Pinned[p.Index]; best >= 0 && penalties[best] < limit && !slices.Contains(pinned, best) {
 		problem.Pinned[p.Index] = append(slices.Clip(pinned), best)
 	}
 }
 
-// shortfalls returns the shortfall of each of placementModel.nodes in p.
-func (c *workConstraints) shortfalls(p *topology.Partition) []topology.Shortfall {
-	shortfalls := make([]topology.Shortfall, len(c.model.nodes))
+// penalties returns the penalty of each of placementModel.nodes in p.
+func (c *workConstraints) penalties(p *topology.Partition) []topology.Penalty {
+	penalties := make([]topology.Penalty, len(c.model.nodes))
 	for k, n := range c.model.nodes {
-		shortfalls[k] = c.model.topo.Shortfall(p, n)
+		penalties[k] = c.model.topo.Penalty(p, n)
 	}
-	return shortfalls
+	return penalties
 }
 
 // availableNodes returns the nodes that hold p, and those that could get both a replica and the primary role.
@@ -161,10 +161,10 @@ func (c *workConstraints) availableNodes(p *topology.Partition) []int32 {
 }
 
 // bestHolder returns the most suitable node that holds p, or -1 if none does. The primary wins a tie.
-func (c *workConstraints) bestHolder(p *topology.Partition, shortfalls []topology.Shortfall) int32 {
+func (c *workConstraints) bestHolder(p *topology.Partition, penalties []topology.Penalty) int32 {
 	best, primary := int32(-1), c.model.problem.Primary[p.Index]
 	for _, k := range c.model.problem.Replicas[p.Index] {
-		if best < 0 || shortfalls[k] < shortfalls[best] || (shortfalls[k] == shortfalls[best] && k == primary) {
+		if best < 0 || penalties[k] < penalties[best] || (penalties[k] == penalties[best] && k == primary) {
 			best = k
 		}
 	}

@@ -24,7 +24,7 @@ package topology
 //	down           -        -               -               -              -                -       -     -
 //
 // A node may be in several states. Each answer that differs from that of a healthy node then applies. "Doubted" and
-// "unfit" are values of [Fitness]. For one partition, see also [Topology.LacksStoreFor] and [Topology.Shortfall].
+// "unfit" are values of [Fitness]. For one partition, see also [Topology.LacksStoreFor] and [Topology.Penalty].
 func (n *Node) CanServe() bool { return n.State == NodeActive && n.Impairment != ImpairmentStoreDown }
 
 // CanKeepReplicas reports whether the node's replicas may remain on it: it is active and not draining.

@@ -2,37 +2,37 @@ package topology
 
 import "slices"
 
-// Shortfall measures the work that would not get done in a partition if a certain node were its primary. It is 0 for a
+// Penalty measures the work that would not get done in a partition if a certain node were its primary. It is 0 for a
 // node that can do everything, and lower is better. Only the order of two values has a meaning.
-type Shortfall int
+type Penalty int
 
 const (
-	// suspended is the shortfall of a node whose suspension covers the partition.
-	suspended Shortfall = 1
-	// undeclaredSingleton is the shortfall for each singleton that the node does not declare. It outweighs a
+	// suspended is the penalty of a node whose suspension covers the partition.
+	suspended Penalty = 1
+	// undeclaredSingleton is the penalty for each singleton that the node does not declare. It outweighs a
 	// suspension, because a job that fails may recover, and one that is missing cannot.
 	undeclaredSingleton = 2 * suspended
 )
 
-// Shortfall returns what n would lack as the primary of p. It does not allocate.
+// Penalty returns the penalty of n as the primary of p. It does not allocate.
 //
 // A partition avoids the nodes that are suspended in it; see [Suspension]. The home of a singleton also avoids the
 // nodes that do not declare it, because the singleton can run nowhere else. Missing routes, jobs and state machines do
 // not count: a canary that adds one would take every partition.
-func (t *Topology) Shortfall(p *Partition, n *Node) (shortfall Shortfall) {
+func (t *Topology) Penalty(p *Partition, n *Node) (penalty Penalty) {
 	if n.Suspension.Covers(p.Index) {
-		shortfall = suspended
+		penalty = suspended
 	}
 	for _, s := range t.Singletons {
 		if s.Home == p.Index && t.lacks(n, s) {
-			shortfall += undeclaredSingleton
+			penalty += undeclaredSingleton
 		}
 	}
-	return shortfall
+	return penalty
 }
 
-// HasShortfall reports whether a node that may run work has a shortfall in any partition.
-func (t *Topology) HasShortfall() bool {
+// HasPenalty reports whether a node that may run work has a penalty in any partition.
+func (t *Topology) HasPenalty() bool {
 	return slices.ContainsFunc(t.Nodes, func(n *Node) bool {
 		isMissing := func(s Singleton) bool { return t.lacks(n, s) }
 		return n.State == NodeActive && !n.ForwardOnly &&

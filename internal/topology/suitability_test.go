@@ -16,31 +16,31 @@ func TestSuitability_CountsWhatANodeCannotDo(t *testing.T) {
 	}
 	for name, test := range map[string]struct {
 		node, other Node
-		want        []Shortfall // of node, by partition
+		want        []Penalty // of node, by partition
 	}{
 		"the same work in another order": {
-			Node{Workloads: both}, Node{Workloads: []Workload{job, route}}, []Shortfall{0, 0},
+			Node{Workloads: both}, Node{Workloads: []Workload{job, route}}, []Penalty{0, 0},
 		},
 		"a missing job": {
-			Node{Workloads: both[:1]}, Node{Workloads: both}, []Shortfall{0, 0},
+			Node{Workloads: both[:1]}, Node{Workloads: both}, []Penalty{0, 0},
 		},
 		"a missing singleton": {
-			Node{}, Node{Workloads: singleton}, []Shortfall{0, undeclaredSingleton},
+			Node{}, Node{Workloads: singleton}, []Penalty{0, undeclaredSingleton},
 		},
-		"a singleton of a node that is down": {Node{}, Node{Workloads: singleton, State: NodeDown}, []Shortfall{0, 0}},
-		"a missing table":                    {Node{}, Node{Tables: []string{"users"}}, []Shortfall{0, 0}},
+		"a singleton of a node that is down": {Node{}, Node{Workloads: singleton, State: NodeDown}, []Penalty{0, 0}},
+		"a missing table":                    {Node{}, Node{Tables: []string{"users"}}, []Penalty{0, 0}},
 		"a missing state machine": {
-			Node{}, Node{Tables: []string{"ledger"}}, []Shortfall{0, 0},
+			Node{}, Node{Tables: []string{"ledger"}}, []Penalty{0, 0},
 		},
 		"a suspension": {
-			in(PhaseFailing), Node{}, []Shortfall{suspended, suspended},
+			in(PhaseFailing), Node{}, []Penalty{suspended, suspended},
 		},
 		"a singleton of a node that only forwards": {
-			Node{}, Node{Workloads: singleton, ForwardOnly: true}, []Shortfall{0, 0},
+			Node{}, Node{Workloads: singleton, ForwardOnly: true}, []Penalty{0, 0},
 		},
-		"a suspension in one partition": {in(PhaseWaiting, 1), Node{}, []Shortfall{0, suspended}},
-		"a suspension that has ended":   {in(PhaseProbation), Node{}, []Shortfall{0, 0}},
-		"a trial":                       {in(PhaseTrial), Node{}, []Shortfall{0, suspended}},
+		"a suspension in one partition": {in(PhaseWaiting, 1), Node{}, []Penalty{0, suspended}},
+		"a suspension that has ended":   {in(PhaseProbation), Node{}, []Penalty{0, 0}},
+		"a trial":                       {in(PhaseTrial), Node{}, []Penalty{0, suspended}},
 	} {
 		test.node.ID, test.node.State, test.other.ID = "a", NodeActive, "b"
 		if test.other.State != NodeDown {
@@ -52,9 +52,9 @@ func TestSuitability_CountsWhatANodeCannotDo(t *testing.T) {
 			Nodes: []*Node{&test.node, &test.other}, Partitions: []*Partition{{Index: 0}, {Index: 1}},
 			Tables: []*Table{ledger, {Name: "users"}}, Singletons: []Singleton{billing},
 		}
-		var got []Shortfall
+		var got []Penalty
 		for _, p := range topo.Partitions {
-			got = append(got, topo.Shortfall(p, &test.node))
+			got = append(got, topo.Penalty(p, &test.node))
 		}
 		if !slices.Equal(got, test.want) {
 			t.Errorf("%s: got %v, want %v", name, got, test.want)
@@ -70,7 +70,7 @@ func TestSuitability_AllocatesNothingForEqualNodes(t *testing.T) {
 		topo.Nodes = append(topo.Nodes, &Node{ID: id, State: NodeActive, Workloads: workloads})
 	}
 	p := &Partition{}
-	if allocations := testing.AllocsPerRun(10, func() { topo.Shortfall(p, topo.Nodes[0]) }); allocations > 0 {
+	if allocations := testing.AllocsPerRun(10, func() { topo.Penalty(p, topo.Nodes[0]) }); allocations > 0 {
 		t.Errorf("got %v allocations", allocations)
 	}
 }

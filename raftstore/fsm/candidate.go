@@ -26,7 +26,7 @@ func PrimaryCounts(t *topology.Topology) map[string]int {
 //  2. A disk that responds, and then a replica that is not damaged.
 //  3. The fitter node, if one of them is [topology.Unfit] or worse.
 //  4. A node for which [topology.Node.CanBecomePrimary] is true.
-//  5. The node that can do the most of the partition's work; see [topology.Shortfall].
+//  5. The node that can do the most of the partition's work; see [topology.Penalty].
 //  6. The fewest primaries relative to the node's weight.
 //  7. Replica order, rotated by the partition's index. The rotation spreads a failed node's partitions evenly.
 func BestPrimary(
@@ -64,7 +64,7 @@ func IsBetterPrimary(t *topology.Topology, p *topology.Partition, counts map[str
 	if a.CanBecomePrimary() != b.CanBecomePrimary() {
 		return a.CanBecomePrimary()
 	}
-	if order := cmp.Compare(t.Shortfall(p, a), t.Shortfall(p, b)); order != 0 {
+	if order := cmp.Compare(t.Penalty(p, a), t.Penalty(p, b)); order != 0 {
 		return order < 0
 	}
 	// Compare (primaries+1)/weight by cross-multiplying. MaxPartitions * MaxWeight needs 36 bits, hence int64.
@@ -78,7 +78,7 @@ func IsRefuge(n, from *topology.Node) bool {
 
 // MustHandOver reports whether the primary role of p has to leave n, so that its move is not optional.
 func MustHandOver(t *topology.Topology, p *topology.Partition, n *topology.Node) bool {
-	return !n.CanStayPrimary() || t.Shortfall(p, n) > 0
+	return !n.CanStayPrimary() || t.Penalty(p, n) > 0
 }
 
 // Placeable reports whether p can be given a new set of empty replicas. The partition must have no replicas. If it

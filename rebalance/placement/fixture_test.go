@@ -263,12 +263,12 @@ func copiesLowerBound(p placement.Problem, lo, hi []int) int {
 			held[n]++
 		}
 	}
-	shortfall, unplaced := 0, len(p.Replicas)*min(p.ReplicationFactor, len(p.Nodes))
+	deficit, unplaced := 0, len(p.Replicas)*min(p.ReplicationFactor, len(p.Nodes))
 	for n, h := range held {
-		shortfall += max(0, lo[n]-h)
+		deficit += max(0, lo[n]-h)
 		unplaced -= min(h, hi[n])
 	}
-	return max(shortfall, unplaced)
+	return max(deficit, unplaced)
 }
 
 // evenQuotas returns the minimum and maximum loads for equal nodes without zones.
