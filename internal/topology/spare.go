@@ -57,13 +57,13 @@ func (t *Topology) CanSpare(p *Partition, nodeID string, absence Absence) bool {
 // Needs takes O(replicas) time for a healthy partition, and otherwise O(nodes).
 func (t *Topology) Needs(p *Partition, nodeID string, absence Absence) Need {
 	r := p.Replica(nodeID)
-	if r == nil || (absence != AbsenceUnassign && r.State != ReplicaInSync && !r.isStandby()) {
+	if r == nil || (absence != AbsenceUnassign && r.State != ReplicaInSync && !r.waitsOnlyForMachine()) {
 		return NeedNone
 	}
 	unassigns := absence == AbsenceUnassign
 	// A machine that has stopped here loses nothing by a stop, which may bring its fix. Only the tables count then.
 	ignoresMachines := r.MachineStopped && !unassigns
-	var remaining, standby int
+	var remaining, logOnly int
 	var othersHaveBadData, othersHaveStopped bool
 	for _, other := range p.Replicas {
 		n := t.Node(other.Node)
@@ -74,15 +74,15 @@ func (t *Topology) Needs(p *Partition, nodeID string, absence Absence) Need {
 			othersHaveBadData = true
 		case other.MachineStopped && !ignoresMachines:
 			othersHaveStopped = true
-			if absence == AbsenceStop && storesWrites && (other.State == ReplicaInSync || other.isStandby()) {
-				standby++
+			if absence == AbsenceStop && storesWrites && (other.State == ReplicaInSync || other.waitsOnlyForMachine()) {
+				logOnly++
 			}
 		case !storesWrites:
 		case other.State == ReplicaInSync, absence == AbsencePlannedStop && other.State == ReplicaLagging &&
 			!other.FallingBehind && n.Impairment != ImpairmentDiskFull:
 			remaining++
-		case other.isStandby():
-			standby++
+		case other.waitsOnlyForMachine():
+			logOnly++
 		}
 	}
 	switch {
@@ -97,7 +97,7 @@ func (t *Topology) Needs(p *Partition, nodeID string, absence Absence) Need {
 		return NeedNone // The partition has never counted on this data.
 	case unassigns && !p.survivesDeletionOf(r):
 		return NeedRepair
-	case remaining+standby < t.MinInSyncReplicas(p) && t.HasStores():
+	case remaining+logOnly < t.MinInSyncReplicas(p) && t.HasStores():
 		return NeedWrites
 	case unassigns && remaining < t.Config.ReplicationFactor && remaining < t.replicasToKeep(p, r):
 		return NeedReplacement
@@ -105,9 +105,9 @@ func (t *Topology) Needs(p *Partition, nodeID string, absence Absence) Need {
 	return NeedNone
 }
 
-// isStandby reports whether only a stopped machine keeps r out of the in-sync set. It receives all writes, and joins as
-// soon as they need it.
-func (r *Replica) isStandby() bool {
+// waitsOnlyForMachine reports whether only a stopped machine keeps r out of the in-sync set. It receives all writes,
+// and joins as soon as they need it.
+func (r *Replica) waitsOnlyForMachine() bool {
 	return r.MachineStopped && r.State == ReplicaLearner && !r.HasBadData() && !r.FallingBehind && !r.CopyFailed()
 }
 

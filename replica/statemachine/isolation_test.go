@@ -182,12 +182,12 @@ func TestStoppedMachine_RestartsWithoutFailingWritesToTables(t *testing.T) {
 			return len(stopped) == 2 && c.isInSync(1, "k") != c.isInSync(2, "k")
 		})
 		c.wantText("the check", fmt.Sprint(c.Node(0).Admin().SafeToStop(nodeID(0))), "roll back those nodes first")
-		needed, standby := 1, 2
-		if c.isInSync(standby, "k") {
-			needed, standby = standby, needed
+		needed, unneeded := 1, 2
+		if c.isInSync(unneeded, "k") {
+			needed, unneeded = unneeded, needed
 		}
 		c.succeed(c.Node(needed).PrepareRestart(t.Context(), time.Minute))
-		if c.Node(needed).Admin().SafeToStop(nodeID(standby)).Safe {
+		if c.Node(needed).Admin().SafeToStop(nodeID(unneeded)).Safe {
 			t.Error("both may stop together")
 		}
 		c.succeed(c.Stop(needed))
