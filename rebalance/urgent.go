@@ -14,7 +14,7 @@ type urgency uint8
 
 const (
 	notUrgent urgency = iota
-	// urgentForNewcomer means that a new node is not ready without the copy. See topology.Topology.LacksSpareCopy.
+	// urgentForNewcomer means that a new node is not ready without the copy. See topology.Topology.LacksRedundancy.
 	urgentForNewcomer
 	// urgentForWrites means an outage: the partition has a primary, but too few in-sync replicas to accept writes.
 	// It heals even in the pause after a mass failure.
@@ -35,7 +35,7 @@ func findUrgent(in *Input) map[int]urgency {
 		case p.Primary == "":
 		case hasStores && refusesWrites(t, p):
 			urgent[p.Index] = urgentForWrites
-		case hasNewcomer && t.LacksSpareCopy(p):
+		case hasNewcomer && t.LacksRedundancy(p):
 			urgent[p.Index] = urgentForNewcomer
 		}
 	}

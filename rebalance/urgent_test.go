@@ -177,7 +177,7 @@ func TestNewcomer_RolloutNeverStopsANeededNode(t *testing.T) {
 				for old := range 3 * test.nodes {
 					sim.join(test.nodes + old)
 					sim.runUntil("the new node is ready", func() bool {
-						return !slices.ContainsFunc(sim.topo.Partitions, sim.topo.LacksSpareCopy)
+						return !slices.ContainsFunc(sim.topo.Partitions, sim.topo.LacksRedundancy)
 					})
 					for _, p := range sim.topo.Partitions {
 						if need := sim.topo.Needs(p, nodeID(old), topology.AbsenceStop); need != topology.NeedNone {

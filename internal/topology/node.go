@@ -97,7 +97,7 @@ type Node struct {
 
 	// Newcomer marks a node that has started empty, because its data directory is new or its data is volatile. Its
 	// readiness may still be waiting for copies, so the planner starts them without its usual delays. See
-	// [Topology.LacksSpareCopy] and [Topology.SettledNewcomers].
+	// [Topology.LacksRedundancy] and [Topology.SettledNewcomers].
 	Newcomer bool `json:",omitempty"`
 
 	// Abandoned reports whether a disaster recovery has continued without the node, which has not returned since.

@@ -111,16 +111,16 @@ func (r *Replica) waitsOnlyForMachine() bool {
 	return r.MachineStopped && r.State == ReplicaLearner && !r.HasBadData() && !r.FallingBehind && !r.CopyFailed()
 }
 
-// LacksSpareCopy reports whether p could not spare whichever node stops next, and another copy can change that. A new
+// LacksRedundancy reports whether p could not spare whichever node stops next, and another copy can change that. A new
 // node is not ready until then, because an orchestrator takes its readiness as the signal to delete an old node.
 //
 // Suppose that a partition with tables has its three replicas on a, b and c, and that a is stopping. Writes need both b
-// and c now. If d has joined, the partition lacks a spare copy until d is in-sync. Without d it lacks none, because it
+// and c now. If d has joined, the partition lacks redundancy until d is in-sync. Without d it does not, because it
 // has every copy that the staying nodes allow.
 //
 // The result is false if waiting would not help: while p is offline, and while healing is paused or disabled. For the
 // same reason a lagging or damaged replica counts as a copy, because the planner does not replace it.
-func (t *Topology) LacksSpareCopy(p *Partition) bool {
+func (t *Topology) LacksRedundancy(p *Partition) bool {
 	if p.Primary == "" || t.Pause != nil || t.Settings.HealAfter < 0 {
 		return false
 	}
@@ -138,7 +138,7 @@ func (t *Topology) LacksSpareCopy(p *Partition) bool {
 }
 
 // SettledNewcomers returns the active nodes whose Node.Newcomer mark can be cleared. That is the case once no partition
-// is offline or lacks a spare copy, and the node has been given a replica or cannot expect one.
+// is offline or lacks redundancy, and the node has been given a replica or cannot expect one.
 func (t *Topology) SettledNewcomers() (settled []*Node) {
 	empty := make(map[string]bool)
 	for _, n := range t.Nodes {
@@ -151,7 +151,7 @@ func (t *Topology) SettledNewcomers() (settled []*Node) {
 		t.deleteReplicaHolders(empty)
 		settled = slices.DeleteFunc(settled, func(n *Node) bool { return empty[n.ID] && n.CanTakeReplicas() })
 	}
-	mayLackCopy := func(p *Partition) bool { return p.Primary == "" || t.LacksSpareCopy(p) }
+	mayLackCopy := func(p *Partition) bool { return p.Primary == "" || t.LacksRedundancy(p) }
 	if len(settled) == 0 || slices.ContainsFunc(t.Partitions, mayLackCopy) {
 		return nil
 	}

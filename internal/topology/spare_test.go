@@ -8,10 +8,10 @@ import (
 	"time"
 )
 
-// sparePartition builds a topology with one partition, whose primary is the first node. Each word of nodes is an ID
+// parsePartition builds a topology with one partition, whose primary is the first node. Each word of nodes is an ID
 // with optional attributes, such as "c:learner,down". A node without attributes has an intact replica. move has the
 // form "from>to".
-func sparePartition(t *testing.T, factor int, tables bool, nodes, move string) (*Topology, *Partition) {
+func parsePartition(t *testing.T, factor int, tables bool, nodes, move string) (*Topology, *Partition) {
 	p := &Partition{ID: "partition-0", Epoch: 1}
 	topo := &Topology{Config: Config{ReplicationFactor: factor}, Partitions: []*Partition{p}}
 	for _, word := range strings.Fields(nodes) {
@@ -121,7 +121,7 @@ func TestNeeds(t *testing.T) {
 		{3, true, "a b c:machine-stopped,stopping", "", NeedWrites, NeedRepair},
 		{3, true, "a:machine-stopped b c:machine-stopped", "", NeedMachine, NeedMachine},
 
-		// It goes like any other spare replica, unless the partition has bad data.
+		// It goes like any other surplus replica, unless the partition has bad data.
 		{3, true, "a b:machine-stopped,learner c d", "", NeedNone, NeedNone},
 		{3, true, "a b:machine-stopped,learner,drain c", "", NeedNone, NeedNone},
 		{3, true, "a b:machine-stopped,learner c", "", NeedNone, NeedReplacement},
@@ -134,7 +134,7 @@ func TestNeeds(t *testing.T) {
 		{3, true, "a:down b:learner", ">b", NeedNone, NeedLastCopy},
 	} {
 		name := fmt.Sprintf("factor %d, tables %v, nodes %q, move %q", test.factor, test.tables, test.nodes, test.move)
-		topo, p := sparePartition(t, test.factor, test.tables, test.nodes, test.move)
+		topo, p := parsePartition(t, test.factor, test.tables, test.nodes, test.move)
 		if got := topo.Needs(p, "b", AbsenceStop); got != test.stop {
 			t.Errorf("%s: a stop: got %q, want %q", name, got, test.stop)
 		}
@@ -146,7 +146,7 @@ func TestNeeds(t *testing.T) {
 
 func TestNeeds_HaltsARolloutAtAStoppedMachine(t *testing.T) {
 	t.Parallel()
-	topo, p := sparePartition(t, 3, true, "a b c:machine-stopped,learner", "")
+	topo, p := parsePartition(t, 3, true, "a b c:machine-stopped,learner", "")
 	for node, want := range map[string]Need{"b": NeedWrites, "c": NeedNone} {
 		if got := topo.Needs(p, node, AbsencePlannedStop); got != want {
 			t.Errorf("a planned stop of %s: got %q, want %q", node, got, want)
@@ -171,7 +171,7 @@ func TestSafeToRestart_AcceptsOnlyUnavoidableDowntime(t *testing.T) {
 		{3, 3, "a:stopping b c:learner", false},
 		{1, 0, "b c:empty", true},
 	} {
-		topo, _ := sparePartition(t, test.factor, true, test.nodes, "")
+		topo, _ := parsePartition(t, test.factor, true, test.nodes, "")
 		topo.Settings.MinInSyncReplicas = test.minimum
 		if got := topo.SafeToRestart("b", AbsenceStop); got.Safe != test.want {
 			t.Errorf("%+v: got %+v", test, got)
@@ -179,7 +179,7 @@ func TestSafeToRestart_AcceptsOnlyUnavoidableDowntime(t *testing.T) {
 	}
 }
 
-func TestLacksSpareCopy(t *testing.T) {
+func TestLacksRedundancy(t *testing.T) {
 	t.Parallel()
 	for _, test := range []struct {
 		factor int
@@ -204,13 +204,13 @@ func TestLacksSpareCopy(t *testing.T) {
 		{3, true, "a b c:learner,damaged d:empty", false},
 		{3, true, "a:down b:empty", false},
 	} {
-		topo, p := sparePartition(t, test.factor, test.tables, test.nodes, "")
-		if got := topo.LacksSpareCopy(p); got != test.want {
+		topo, p := parsePartition(t, test.factor, test.tables, test.nodes, "")
+		if got := topo.LacksRedundancy(p); got != test.want {
 			t.Errorf("%+v: got %t", test, got)
 		}
 		paused, withoutHealing := *topo, *topo
 		paused.Pause, withoutHealing.Settings.HealAfter = &Pause{}, -1
-		if paused.LacksSpareCopy(p) || withoutHealing.LacksSpareCopy(p) {
+		if paused.LacksRedundancy(p) || withoutHealing.LacksRedundancy(p) {
 			t.Errorf("%+v: a new node waits for a copy that will not start", test)
 		}
 	}
@@ -230,7 +230,7 @@ func TestHasReachedThreeReplicas(t *testing.T) {
 		{"a b c:drain", true, true},
 		{"a b c:leave", true, false},
 	} {
-		topo, p := sparePartition(t, 3, true, test.nodes, "")
+		topo, p := parsePartition(t, 3, true, test.nodes, "")
 		p.ReachedThreeReplicas = test.before
 		if got := topo.HasReachedThreeReplicas(p); got != test.want {
 			t.Errorf("%+v: got %t", test, got)

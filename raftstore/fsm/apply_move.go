@@ -100,7 +100,7 @@ func (c MoveAbort) apply(d *draft) Outcome {
 	p = d.mutablePartition(c.Partition)
 	move := p.Move
 	if !move.RoleOnly {
-		d.unassignIfSpare(p, move.To)
+		d.unassignIfUnneeded(p, move.To)
 	}
 	cancelMove(p, topology.MoveAborted)
 	d.recordMoveAborted()
@@ -222,11 +222,11 @@ func (c Ack) applyRevoked(d *draft, p *topology.Partition) Outcome {
 	return changed()
 }
 
-// unassignIfSpare removes the node's replica, if it has one and p can spare it. Otherwise the replica stays, and one
+// unassignIfUnneeded removes the node's replica, if it has one and p can spare it. Otherwise the replica stays, and one
 // that was leaving becomes a learner. Call it before clearing p.Move, which shows what has replaced the replica.
 //
 // Only this function unassigns a replica whose data may still exist, unless an operator forces a removal.
-func (d *draft) unassignIfSpare(p *topology.Partition, nodeID string) {
+func (d *draft) unassignIfUnneeded(p *topology.Partition, nodeID string) {
 	switch r := p.Replica(nodeID); {
 	case r == nil:
 	case d.next.CanSpare(p, nodeID, topology.AbsenceUnassign):
@@ -264,7 +264,7 @@ func (d *draft) cancelMoveIfInvalid(p *topology.Partition) {
 		unneededNode = move.From
 	}
 	if r := p.Replica(unneededNode); r != nil && r.State != topology.ReplicaInSync && !move.RoleOnly {
-		d.unassignIfSpare(p, unneededNode)
+		d.unassignIfUnneeded(p, unneededNode)
 	}
 	cancelMove(p, topology.MoveInvalidated)
 	if move.Stage != topology.StageSettle { // A move that was settling has effectively finished.

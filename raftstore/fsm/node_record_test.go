@@ -65,7 +65,7 @@ func TestRegisterNode_MakesANewcomerOfANodeThatRestartsWithoutData(t *testing.T)
 		{"volatile", topology.Node{Storage: topology.StorageVolatile}, true},
 		{"with an emptied store", topology.Node{StoreGeneration: 1}, true},
 	} {
-		// A third replica would be a spare copy, which ends the mark immediately.
+		// A third replica would add redundancy, which ends the mark immediately.
 		c := newCheckedCluster(t, topology.Config{PartitionCount: 1, ReplicationFactor: 2}, 2)
 		n := tc.restarted
 		n.ID, n.UUID, n.Incarnation = "n1", "n1", 2

@@ -50,7 +50,7 @@ func (d *draft) advanceMove(p *topology.Partition, event topology.MoveEvent) {
 		// A source that is down goes immediately. One that the partition needs stays, for example because another
 		// replica was lost during the move. The planner removes it once it is surplus.
 		if !move.RoleOnly {
-			d.unassignIfSpare(p, move.From)
+			d.unassignIfUnneeded(p, move.From)
 		}
 		p.Move = nil
 	case topology.StagePrepare:

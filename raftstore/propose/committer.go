@@ -280,7 +280,7 @@ func (c *Committer) verifyAdvertisedAddr(ctx context.Context, caller peer.Caller
 
 // approveRestart checks a restart announcement on the leader. On success it holds restartLock, and
 // the caller must call unlock once the commit has finished or failed. Each check thus sees the
-// previous announcement, and two nodes cannot both use the same spare replica or vote.
+// previous announcement, and two nodes cannot both stop if the cluster can spare only one.
 func (c *Committer) approveRestart(ctx context.Context, cmd fsm.ExpectRestart) (unlock func(), err error) {
 	select {
 	case c.restartLock <- struct{}{}:

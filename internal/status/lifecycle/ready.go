@@ -245,7 +245,7 @@ func servedCheck(t *topology.Topology, serving bool) ckhttp.Check {
 
 // PendingReplicaWork describes what a starting node waits for before it is ready, or returns "".
 //
-// Every node waits for its own replicas. An owner with a new DataDir also waits until no partition lacks a spare copy,
+// Every node waits for its own replicas. An owner with a new DataDir also waits until no partition lacks redundancy,
 // because a rollout deletes an old node as soon as this one is ready. A restarted node replaces no other node, so it
 // skips that wait, unless the restart has interrupted it or has lost volatile data.
 func PendingReplicaWork(t *topology.Topology, nodeID string, isNewOwner bool) string {
@@ -264,7 +264,7 @@ func PendingReplicaWork(t *topology.Topology, nodeID string, isNewOwner bool) st
 		case local != nil && local.NeedsCopy() && lacksHook:
 			return topology.ReasonNoCopyHook
 		case local != nil && local.NeedsCopy() && !local.CopyFailed(),
-			isNewOwner && t.LacksSpareCopy(p):
+			isNewOwner && t.LacksRedundancy(p):
 			waiting = append(waiting, p)
 		}
 	}

@@ -71,7 +71,7 @@ var mutations = []mutation{
 	},
 	{
 		defect: "a new node is ready before an old one may stop",
-		edits:  []edit{{"internal/status/lifecycle/ready.go", "isNewOwner && t.LacksSpareCopy(p)", "false"}},
+		edits:  []edit{{"internal/status/lifecycle/ready.go", "isNewOwner && t.LacksRedundancy(p)", "false"}},
 		cell:   "tables/rolling-update/3-nodes", symptom: "the shutdown was cut short",
 	},
 	{
