@@ -21,7 +21,7 @@ import (
 
 const (
 	StartTimeout = startTimeout
-	SpareDelay   = leadership.SpareDelay
+	WarmUpDelay  = leadership.WarmUpDelay
 	WaitTimeout  = waitTimeout
 )
 

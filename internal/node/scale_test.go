@@ -91,13 +91,13 @@ func (c *kindCountingConn) Write(b []byte) (int, error) {
 	return c.Conn.Write(b)
 }
 
-func TestSpares_NewLeaderReachesNonVotersWithoutDialing(t *testing.T) {
+func TestWarmConnections_NewLeaderReachesNonVotersWithoutDialing(t *testing.T) {
 	run(t, func(t *testing.T, c *cluster) {
 		var watched atomic.Pointer[string]
 		var dials atomic.Int64
 		c.configure = func(_ int, o *clusterkit.Options) { o.Network = kindCountingHost{o.Network, &watched, &dials} }
 		nodes := c.form(4)
-		time.Sleep(10 * node.SpareDelay)
+		time.Sleep(10 * node.WarmUpDelay)
 		nonVoter := nodes[slices.IndexFunc(nodes, func(n *Node) bool { return !n.Store().IsVoter() })]
 		addr := nonVoter.Record().RaftAddr
 		watched.Store(&addr)

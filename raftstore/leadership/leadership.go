@@ -132,25 +132,25 @@ func (m *Manager) Crash(ctx context.Context, crash topology.CrashReport) error {
 	return nil
 }
 
-// SpareDelay is how long a voter waits after a change before it opens spare connections. The change may be a
+// WarmUpDelay is how long a voter waits after a change before it opens warm connections. The change may be a
 // failover or a wave of joins, which need the CPU more.
-const SpareDelay = time.Second
+const WarmUpDelay = time.Second
 
-// KeepSpares prepares a voter for becoming the leader: it keeps spare connections to the active nodes that do not vote.
-// The few connections to voters are dialed when needed, because a spare that has silently broken would delay a quorum.
-func (m *Manager) KeepSpares(ctx context.Context) error {
+// KeepWarm prepares a voter for becoming the leader: it keeps warm connections to the active nodes that do not vote.
+// The few connections to voters are dialed when needed, because a warm one that has silently broken would delay a quorum.
+func (m *Manager) KeepWarm(ctx context.Context) error {
 	changed, unsubscribe := m.Store.Subscribe()
 	defer unsubscribe()
-	for wakeup.Sleep(ctx, SpareDelay) {
-		var targets []peer.SpareTarget
+	for wakeup.Sleep(ctx, WarmUpDelay) {
+		var targets []peer.WarmTarget
 		if voters := m.Store.Voters(); slices.Contains(voters, m.Self.UUID) {
 			for _, n := range lease.ActiveNodes(m.Store.Topology()) {
 				if !slices.Contains(voters, n.UUID) {
-					targets = append(targets, peer.SpareTarget{Addr: n.Addr, Registration: n.Registration})
+					targets = append(targets, peer.WarmTarget{Addr: n.Addr, Registration: n.Registration})
 				}
 			}
 		}
-		if complete := m.Port.KeepSpares(ctx, targets); complete {
+		if complete := m.Port.KeepWarm(ctx, targets); complete {
 			wakeup.Wait(ctx, changed)
 		}
 	}

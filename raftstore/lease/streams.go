@@ -81,7 +81,7 @@ func (l *Leases) maintainLink(ctx context.Context, nodeLink *link) {
 
 // firstDialTimeout returns the time limit of the first dial to a node.
 //
-// A new leader's first stream to a non-voter is usually a spare connection, which a firewall may have forgotten without
+// A new leader's first stream to a non-voter is usually a warm connection, which a firewall may have forgotten without
 // telling either side. Suppose that leases last 50 ms. The grace period then ends long before dialTimeout, and all
 // non-voters would be failed over. So the limit shrinks with the lease as the grace period does, which leaves time for
 // a new connection.

@@ -34,7 +34,7 @@ func TestPreamble_MatchesTheGoldenFiles(t *testing.T) {
 			messages = append(messages, port.preamble(Kind(kind)))
 		}
 	}
-	messages = append(messages, append(port.preamble(spareKind), byte(Raft)))
+	messages = append(messages, append(port.preamble(warmKind), byte(Raft)))
 	golden.Binary(t, "testdata/v18-preambles.golden", messages...)
 }
 

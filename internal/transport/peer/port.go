@@ -87,7 +87,7 @@ type Port struct {
 	routeQuota        *quota
 	tunnelQuota       *quota
 	otherClusterCalls chan OtherClusterCall
-	spares            spareSet
+	warm              warmSet
 
 	ctx       context.Context // canceled by Close
 	cancel    context.CancelFunc
@@ -168,7 +168,7 @@ func (p *Port) dispatch(s *stream) {
 		s.release = func() { slots.release(caller) }
 		connlimit.Of(s).MarkAuthenticated()
 	}
-	if err == nil && kind == spareKind {
+	if err == nil && kind == warmKind {
 		kind, err = p.awaitUse(s)
 	}
 	if err != nil {
@@ -232,7 +232,7 @@ func (p *Port) handshake(s *stream) (Kind, error) {
 		return 0, err
 	}
 	kind := Kind(preamble[0])
-	if _, ok := p.streams[kind]; !ok && kind != recallKind && kind != spareKind {
+	if _, ok := p.streams[kind]; !ok && kind != recallKind && kind != warmKind {
 		return 0, errUnknownKind
 	}
 	if p.config.LocalAuth != nil && !localauth.Of(s).Authenticated() {
@@ -276,13 +276,13 @@ func isDisconnect(err error) bool {
 		errors.Is(err, context.Canceled) || (errors.As(err, &timeout) && timeout.Timeout())
 }
 
-// Close stops accepting and closes the queued streams and the spares. Consumers must close the streams that they
-// accepted.
+// Close stops accepting and closes the queued streams and the warm connections. Consumers must close the streams
+// that they accepted.
 func (p *Port) Close() {
 	p.closeOnce.Do(func() {
 		p.cancel()
 		_ = p.listener.Close()
-		p.spares.closeAllExcept(nil)
+		p.warm.closeAllExcept(nil)
 		for _, s := range p.streams {
 			_ = s.Close()
 		}
@@ -298,9 +298,9 @@ func (p *Port) Streams(k Kind) *Streams { return p.streams[k] }
 // Dial opens a stream of the given kind to a node's cluster port. It returns after it has connected,
 // authenticated and written the preamble. If the remote node rejects the cluster tag or this node's
 // certificate, the first read fails. If it does not support the protocol version, the error of that read is
-// version.ErrIncompatible. Dial uses a connection from KeepSpares if there is one.
+// version.ErrIncompatible. Dial uses a connection from KeepWarm if there is one.
 func (p *Port) Dial(ctx context.Context, k Kind, addr string) (net.Conn, error) {
-	if conn := p.useSpare(k, addr); conn != nil {
+	if conn := p.useWarm(k, addr); conn != nil {
 		return conn, nil
 	}
 	conn, err := p.connect(ctx, addr)

@@ -44,17 +44,17 @@ func (c *trackedConn) Write(b []byte) (int, error) {
 	return c.Conn.Write(b)
 }
 
-// A spare connection only saves time. If all of them have silently broken, a failover must not cost other nodes their
+// A warm connection only saves time. If all of them have silently broken, a failover must not cost other nodes their
 // leases.
-func TestSpares_BrokenSparesFailOverNoRunningNode(t *testing.T) {
+func TestWarmConnections_BrokenOnesFailOverNoRunningNode(t *testing.T) {
 	for _, minLease := range []time.Duration{0, 50 * time.Millisecond, 20 * time.Millisecond} {
 		t.Run(minLease.String(), func(t *testing.T) {
-			run(t, func(t *testing.T, c *cluster) { testBrokenSpares(t, c, minLease) })
+			run(t, func(t *testing.T, c *cluster) { testBrokenWarmConnections(t, c, minLease) })
 		})
 	}
 }
 
-func testBrokenSpares(t *testing.T, c *cluster, minLease time.Duration) {
+func testBrokenWarmConnections(t *testing.T, c *cluster, minLease time.Duration) {
 	var forgotAt atomic.Pointer[time.Time]
 	c.configure = func(o *clusterkit.Options) {
 		o.Failover.MinLease = minLease

@@ -73,14 +73,14 @@ func openStreams(p *Port) (count int) {
 	return count
 }
 
-func TestSpares(t *testing.T) {
+func TestWarmConnections(t *testing.T) {
 	t.Parallel()
 	bubble.Test(t, func(t *testing.T) {
 		network := simnet.New(1)
 		voterNetwork := &dialCounter{Network: network.Host("10.0.0.1")}
 		voter, node := runPort(t, voterNetwork, "10.0.0.1:9000"), runPort(t, network.Host("10.0.0.2"), "10.0.0.2:9000")
 		keep := func(registration uint64) bool {
-			return voter.KeepSpares(t.Context(), []SpareTarget{{"10.0.0.2:9000", registration}})
+			return voter.KeepWarm(t.Context(), []WarmTarget{{"10.0.0.2:9000", registration}})
 		}
 		check := func(what string, wantDials, wantOpen int) {
 			t.Helper()
@@ -92,32 +92,32 @@ func TestSpares(t *testing.T) {
 		}
 
 		if !keep(1) {
-			t.Fatal("the spares were not opened")
+			t.Fatal("the warm connections were not opened")
 		}
 		time.Sleep(time.Hour)
 		keep(1)
-		check("idle spares stay open", 2, 2)
+		check("idle warm connections stay open", 2, 2)
 
 		exchange(t, voter, node, Raft)
 		exchange(t, voter, node, Lease)
-		check("the first streams use the spares", 0, 0)
+		check("the first streams use the warm connections", 0, 0)
 		exchange(t, voter, node, Raft)
 		check("a further stream is dialed", 1, 0)
 
 		keep(1)
 		exchange(t, voter, node, Link)
-		check("a crash link uses no spare", 3, 2)
+		check("a crash link uses no warm connection", 3, 2)
 		keep(2)
-		check("a new registration replaces the spares", 2, 2)
-		voter.KeepSpares(t.Context(), nil)
-		check("a node that is no target has no spares", 0, 0)
+		check("a new registration replaces the warm connections", 2, 2)
+		voter.KeepWarm(t.Context(), nil)
+		check("a node that is no target has no warm connections", 0, 0)
 
 		keep(2)
 		voter.Close()
-		check("a closed port has no spares", 2, 0)
+		check("a closed port has no warm connections", 2, 0)
 		node.Close()
 		if keep(2) {
-			t.Error("KeepSpares reports spares to a closed port")
+			t.Error("KeepWarm reports warm connections to a closed port")
 		}
 	})
 }
