@@ -138,7 +138,9 @@ func isDoublingOf(n, count int) bool {
 // primary sends the data, any replica may send the state of a machine, and the source of a move deletes its data.
 func (t *Topology) CopyingNodes() map[string]bool {
 	copying := make(map[string]bool)
-	receives := func(r Replica) bool { return r.State == ReplicaLearner && t.Active(r.Node) && !r.waitsOnlyForMachine() }
+	receives := func(r Replica) bool {
+		return r.State == ReplicaLearner && t.Active(r.Node) && !r.waitsOnlyForMachine()
+	}
 	for _, p := range t.Partitions {
 		if slices.ContainsFunc(p.Replicas, receives) {
 			for _, r := range p.Replicas {

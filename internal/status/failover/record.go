@@ -26,8 +26,8 @@ type record struct {
 
 // underReplicatedPartition is a partition that has lost an in-sync replica.
 type underReplicatedPartition struct {
-	partition int
-	inSync    int // the number of in-sync replicas before the failover
+	index  int
+	inSync int // the number of in-sync replicas before the failover
 }
 
 // newRecord describes what the failure of n has done to the partitions.
@@ -47,7 +47,8 @@ func newRecord(before, after *topology.Topology, n *topology.Node, now time.Time
 			rec.Partitions = append(rec.Partitions, Partition{Index: i, OldPrimary: p.Primary})
 		}
 		if replica.State == topology.ReplicaInSync {
-			rec.underReplicated = append(rec.underReplicated, underReplicatedPartition{partition: i, inSync: before.ActiveInSync(p)})
+			partition := underReplicatedPartition{index: i, inSync: before.ActiveInSync(p)}
+			rec.underReplicated = append(rec.underReplicated, partition)
 		}
 	}
 	rec.PartitionCount = len(rec.interrupted)
@@ -97,14 +98,14 @@ func (rec *record) followRefusal(t *topology.Topology, now time.Time) (changed b
 	return true
 }
 
-// followReplication reports whether the last partition has regained its replicas. It skips those unchanged since
-// the version checked.
+// followReplication reports whether the last partition has regained its replicas. It skips the partitions that
+// have not changed after the version checked.
 func (rec *record) followReplication(checked uint64, t *topology.Topology, now time.Time) (ended bool) {
 	if len(rec.underReplicated) == 0 {
 		return false
 	}
 	rec.underReplicated = slices.DeleteFunc(rec.underReplicated, func(s underReplicatedPartition) bool {
-		p := t.Partitions[s.partition]
+		p := t.Partitions[s.index]
 		return p.Version > checked && p.Primary != "" && t.ActiveInSync(p) >= min(s.inSync, t.Config.ReplicationFactor)
 	})
 	if len(rec.underReplicated) > 0 {
