@@ -16,8 +16,8 @@ const debugPath = "/debug/clusterkit"
 func (h *Handler) serveDebug(w http.ResponseWriter, _ *http.Request) error {
 	// Unlike runtime.Stack, this profile has no arguments or labels, which may be the application's data. It also does
 	// not stop the process while it reads the stacks, which could cost the node its lease.
-	const spareRecords = 1024 // for goroutines that start in the meantime
-	records := make([]runtime.StackRecord, 2*runtime.NumGoroutine()+spareRecords)
+	const extraRecords = 1024 // for goroutines that start in the meantime
+	records := make([]runtime.StackRecord, 2*runtime.NumGoroutine()+extraRecords)
 	n, ok := runtime.GoroutineProfile(records)
 	if !ok {
 		return codeNotReady.errorf("the number of goroutines has just doubled: try again")

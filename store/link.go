@@ -132,7 +132,7 @@ func (s *Store) runLink(l *link) error {
 		select {
 		case <-l.posted:
 			runtime.Gosched() // The changes that are about to be posted join this write.
-			if err := sender.send(conn, s.ownStamp(), s.links.takeUnsent(l, sender.spare)); err != nil {
+			if err := sender.send(conn, s.ownStamp(), s.links.takeUnsent(l, sender.reusable)); err != nil {
 				return err
 			}
 			wasUsed = true
@@ -149,11 +149,11 @@ func (s *Store) runLink(l *link) error {
 
 // messageSender has the buffers of a link's goroutine.
 type messageSender struct {
-	encoded []byte
-	spare   []message
+	encoded  []byte
+	reusable []message
 }
 
-// send writes messages, and keeps their slice as its spare one.
+// send writes messages, and keeps their slice for reuse.
 func (m *messageSender) send(conn net.Conn, own stamp, messages []message) error {
 	for i := range messages {
 		m.encoded = byteOrder.AppendUint64(m.encoded, messages[i].version)
@@ -168,15 +168,15 @@ func (m *messageSender) send(conn net.Conn, own stamp, messages []message) error
 		m.encoded = m.encoded[:0]
 	}
 	clear(messages)
-	m.spare = messages[:0]
+	m.reusable = messages[:0]
 	return nil
 }
 
-func (ls *links) takeUnsent(l *link, spare []message) []message {
+func (ls *links) takeUnsent(l *link, reusable []message) []message {
 	ls.mu.Lock()
 	defer ls.mu.Unlock()
 	unsent := l.unsent
-	l.unsent = spare
+	l.unsent = reusable
 	return unsent
 }
 

@@ -121,10 +121,10 @@ func startMonitoredCluster(t *testing.T) (*cluster.Cluster, *promServer) {
 // reservePorts returns a node that is never started. No other test gets its ports.
 func reservePorts(t *testing.T) *cluster.Node {
 	t.Helper()
-	spare, err := cluster.NewNode(cluster.Spec{Dir: t.TempDir()}, 1)
+	reserved, err := cluster.NewNode(cluster.Spec{Dir: t.TempDir()}, 1)
 	must(t, err)
-	t.Cleanup(spare.Close)
-	return spare
+	t.Cleanup(reserved.Close)
+	return reserved
 }
 
 // startPrometheus writes a configuration and our rules into dir, and starts Prometheus. Their intervals become 1 s.
@@ -134,10 +134,10 @@ func startPrometheus(t *testing.T, ctx context.Context, dir, config string) *pro
 		text = strings.ReplaceAll(text, "interval: 15s", "interval: 1s")
 		must(t, os.WriteFile(filepath.Join(dir, name), []byte(text), 0o600))
 	}
-	spare := reservePorts(t)
+	reserved := reservePorts(t)
 	configFile := filepath.Join(dir, "prometheus.yml")
 	cmd := exec.CommandContext(ctx, *prometheus, "--config.file="+configFile,
-		"--storage.tsdb.path="+filepath.Join(dir, "data"), "--web.listen-address="+spare.Addr(cluster.HTTP))
+		"--storage.tsdb.path="+filepath.Join(dir, "data"), "--web.listen-address="+reserved.Addr(cluster.HTTP))
 	log, err := os.Create(filepath.Join(dir, "log"))
 	if err != nil {
 		t.Fatal(err)
@@ -155,7 +155,7 @@ func startPrometheus(t *testing.T, ctx context.Context, dir, config string) *pro
 		}
 	})
 	return &promServer{
-		t: t, ctx: ctx, url: "http://" + spare.Addr(cluster.HTTP), process: cmd.Process, configFile: configFile,
+		t: t, ctx: ctx, url: "http://" + reserved.Addr(cluster.HTTP), process: cmd.Process, configFile: configFile,
 	}
 }
 

@@ -260,7 +260,7 @@ func TestServe_LimitsHTTP2Headers(t *testing.T) {
 }
 
 // The flood comes from the address of the probes and of the restarted node, as it would through a sidecar.
-func TestHandshakeFlood_SparesProbesAndNodes(t *testing.T) {
+func TestHandshakeFlood_AdmitsProbesAndNodes(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		c := newExposedCluster(t, 3)
 		var isOver atomic.Bool

@@ -188,9 +188,9 @@ func swapDirectories(t *trial) {
 	a := t.follower()
 	b := t.randomNode(t.Running(a))
 	swap := func() error {
-		spare := filepath.Join(a.Dir, "swap")
+		inTransit := filepath.Join(a.Dir, "swap")
 		return errors.Join(
-			os.Rename(a.DataPath(), spare), os.Rename(b.DataPath(), a.DataPath()), os.Rename(spare, b.DataPath()))
+			os.Rename(a.DataPath(), inTransit), os.Rename(b.DataPath(), a.DataPath()), os.Rename(inTransit, b.DataPath()))
 	}
 	t.inject(fault.Kill, a, b)
 	t.must(swap())

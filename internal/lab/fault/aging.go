@@ -54,29 +54,29 @@ func flipBitOf(path string, value []byte) (found bool, err error) {
 // The node must not have a disk from MountDisk.
 func NearlyFullDisk(mebibytes, freePercent int) Fault {
 	return Fault{Name: "nearly-full-disk", Tool: "mkfs.ext4", Apply: func(ctx context.Context, t Target) (Heal, error) {
-		spare := filepath.Join(t.Dir, "data-in-transit")
-		if err := errors.Join(t.Stop(), os.Rename(t.DataPath(), spare)); err != nil {
+		inTransit := filepath.Join(t.Dir, "data-in-transit")
+		if err := errors.Join(t.Stop(), os.Rename(t.DataPath(), inTransit)); err != nil {
 			return nil, err
 		}
 		unmount, err := MountDisk(t.Node, mebibytes)
 		if err != nil {
 			return nil, err
 		}
-		if err := copyDirectory(spare, t.DataPath()); err != nil {
+		if err := copyDirectory(inTransit, t.DataPath()); err != nil {
 			return nil, errors.Join(err, unmount())
 		}
 		filler := t.DataPath("filler")
-		if err := errors.Join(os.RemoveAll(spare), fillUntil(filler, freePercent)); err != nil {
+		if err := errors.Join(os.RemoveAll(inTransit), fillUntil(filler, freePercent)); err != nil {
 			return nil, errors.Join(err, unmount())
 		}
 		heal := func(ctx context.Context) error {
-			if err := errors.Join(t.Stop(), os.Remove(filler), copyDirectory(t.DataPath(), spare)); err != nil {
+			if err := errors.Join(t.Stop(), os.Remove(filler), copyDirectory(t.DataPath(), inTransit)); err != nil {
 				return errors.Join(err, unmount())
 			}
 			if err := errors.Join(unmount(), os.Remove(DiskImage(t.Node)), os.Remove(t.DataPath())); err != nil {
 				return err
 			}
-			if err := os.Rename(spare, t.DataPath()); err != nil {
+			if err := os.Rename(inTransit, t.DataPath()); err != nil {
 				return err
 			}
 			return t.startIfStopped(ctx)

@@ -129,9 +129,9 @@ type Modification struct {
 	changesKey, addsData bool
 	// screened means that the primary has found no reason to refuse the call.
 	screened bool
-	// spared means that a write has failed because of other participants. Such modifications form their own round,
-	// so that new arrivals cannot fail them again and again.
-	spared bool
+	// failedByOthers means that a write has failed because of other participants. Such modifications form their
+	// own round, so that new arrivals cannot fail them again and again.
+	failedByOthers bool
 	// conflicts counts the rounds that have had a conflict. priority, without claims, is what the next one needs.
 	conflicts int
 	priority  protocol.Priority
@@ -311,7 +311,7 @@ func selectParticipants(queue []*Modification) (participants, rest []*Modificati
 		if m.stage == stageDone {
 			continue
 		}
-		if len(participants) > 0 && m.spared != participants[0].spared {
+		if len(participants) > 0 && m.failedByOthers != participants[0].failedByOthers {
 			break
 		}
 		hasRetry = hasRetry || m.Call.Attempt > 0

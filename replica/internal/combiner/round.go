@@ -256,7 +256,7 @@ func (c *Combiner) distributeFailure(applied []*Modification, write Outcome) {
 		if concernsAll || isConcerned(m) {
 			c.Finish(m, write)
 		} else {
-			m.spared = true
+			m.failedByOthers = true
 		}
 	}
 }

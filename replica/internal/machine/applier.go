@@ -318,13 +318,13 @@ func (a *applier) pauseAfterFault(cause error, rewrites uint64) {
 
 // follow applies the log until an error.
 func (a *applier) follow() error {
-	var spare []format.Command
+	var reusable []format.Command
 	for {
 		a.mu.Lock()
 		isComplete := a.feed.isComplete
 		var commands []format.Command
 		if isComplete {
-			commands = a.feed.take(spare)
+			commands = a.feed.take(reusable)
 			a.noteProgressLocked(len(commands) == 0)
 		} else {
 			a.feed.restart()
@@ -351,7 +351,7 @@ func (a *applier) follow() error {
 		}
 		if isComplete {
 			clear(commands)
-			spare = commands[:0]
+			reusable = commands[:0]
 		}
 	}
 }

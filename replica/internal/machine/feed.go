@@ -63,11 +63,11 @@ func (f *feed) restart() {
 	}
 }
 
-// take returns the waiting commands of a complete feed, and keeps the next ones in the empty slice spare. The applier
-// must have applied all that it had taken or read before.
-func (f *feed) take(spare []format.Command) []format.Command {
+// take returns the waiting commands of a complete feed, and keeps the next ones in the empty slice reusable. The
+// applier must have applied all that it had taken or read before.
+func (f *feed) take(reusable []format.Command) []format.Command {
 	commands := f.commands
-	f.commands, f.bytes = spare, 0
+	f.commands, f.bytes = reusable, 0
 	f.taken = len(commands)
 	f.isDrained = len(commands) == 0
 	f.behindSince = time.Time{}

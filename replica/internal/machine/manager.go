@@ -127,7 +127,7 @@ func (m *Manager) Run(ctx context.Context) {
 	for r := range m.allReplicas {
 		r.awaitEnd(deadline)
 	}
-	deadline, cancel = context.WithTimeout(deadline, spareChecksumTime)
+	deadline, cancel = context.WithTimeout(deadline, optionalChecksumTime)
 	defer cancel()
 	_ = m.inspecting.Acquire(deadline, 1) // A longer checksum ends on its own, in a temporary directory.
 }

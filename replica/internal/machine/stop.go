@@ -20,11 +20,11 @@ import (
 // which keeps the log. Only the next regular checkpoint ends that. A snapshot that opens with another checksum than the
 // running machine has is not committed at all.
 
-// While all other replicas stay, the next build compares with them, and a saved checksum is only a spare. A stop
-// then computes those of states up to maxSpareChecksumBytes, as far as it can begin them within spareChecksumTime.
+// While all other replicas stay, the next build compares with them, and a saved checksum is optional. A stop then
+// computes those of states up to maxOptionalChecksumBytes, as far as it can begin them within optionalChecksumTime.
 const (
-	spareChecksumTime     = time.Second
-	maxSpareChecksumBytes = 64 << 20
+	optionalChecksumTime     = time.Second
+	maxOptionalChecksumBytes = 64 << 20
 )
 
 // Stop lets each working replica apply the rest of its log, take a checkpoint, and end. It returns when all have done
@@ -128,9 +128,10 @@ func (a *applier) recordStopChecksum() {
 	replicas := a.partitionIn(t).Replicas
 	isAway := func(r topology.Replica) bool { return r.Node != a.manager.host.ID() && !t.Node(r.Node).Stays() }
 	if len(replicas) > 1 && !slices.ContainsFunc(replicas, isAway) {
-		ctx, cancel := context.WithTimeout(a.ctx, spareChecksumTime)
+		ctx, cancel := context.WithTimeout(a.ctx, optionalChecksumTime)
 		defer cancel()
-		if statedir.Size(a.dir.StatePath()) > maxSpareChecksumBytes || a.manager.inspecting.Acquire(ctx, 1) != nil {
+		if statedir.Size(a.dir.StatePath()) > maxOptionalChecksumBytes ||
+			a.manager.inspecting.Acquire(ctx, 1) != nil {
 			return
 		}
 		defer a.manager.inspecting.Release(1)

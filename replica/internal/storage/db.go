@@ -193,7 +193,7 @@ func (db *DB) open() error {
 			return errors.New("MemoryBytes leaves no room for data; raise it, or lower CacheBytes or RetainBytes")
 		}
 	}
-	// Pebble charges the active memtable and a spare one to the cache.
+	// Pebble charges the active memtable and a recycled one to the cache.
 	db.cache.Cache = pebble.NewCache(config.CacheBytes + 2*db.memtableSize)
 	defer db.cache.Unref() // Pebble takes its own reference.
 	db.options = db.pebbleOptions()
