@@ -137,7 +137,7 @@ func (m *Manager) Crash(ctx context.Context, crash topology.CrashReport) error {
 const WarmUpDelay = time.Second
 
 // KeepWarm prepares a voter for becoming the leader: it keeps warm connections to the active nodes that do not vote.
-// The few connections to voters are dialed when needed, because a warm one that has silently broken would delay a quorum.
+// It dials the few voters when it needs them, because a warm connection that has silently broken would delay a quorum.
 func (m *Manager) KeepWarm(ctx context.Context) error {
 	changed, unsubscribe := m.Store.Subscribe()
 	defer unsubscribe()

@@ -190,7 +190,8 @@ func swapDirectories(t *trial) {
 	swap := func() error {
 		inTransit := filepath.Join(a.Dir, "swap")
 		return errors.Join(
-			os.Rename(a.DataPath(), inTransit), os.Rename(b.DataPath(), a.DataPath()), os.Rename(inTransit, b.DataPath()))
+			os.Rename(a.DataPath(), inTransit), os.Rename(b.DataPath(), a.DataPath()),
+			os.Rename(inTransit, b.DataPath()))
 	}
 	t.inject(fault.Kill, a, b)
 	t.must(swap())
