@@ -43,9 +43,9 @@ func (t *Topology) CanSpare(p *Partition, nodeID string, absence Absence) bool {
 // Needs returns the most serious reason why p cannot do without its replica on the node, or NeedNone. It is the one
 // rule behind readiness, a graceful stop, and every stop check, move and removal.
 //
-// The rule counts the replicas that would remain: those that are in-sync and undamaged, on other nodes that are active,
-// have not announced a stop, and have a disk that responds. Suppose that a partition with tables has a replication
-// factor of 3, and in-sync replicas on the nodes a, b and c:
+// The rule puts each of the other replicas into a class, and decides from their counts. Above all it counts those that
+// can serve: they are in-sync and undamaged, on nodes that are active, have not announced a stop, and have a disk that
+// responds. Suppose that a partition with tables has a replication factor of 3, and in-sync replicas on a, b and c:
 //
 //   - Node c can stop, because a and b can accept writes. While c is away, b cannot stop.
 //   - The replica on c cannot be unassigned, even after c has been down for a week. It may become the last copy.
@@ -57,52 +57,130 @@ func (t *Topology) CanSpare(p *Partition, nodeID string, absence Absence) bool {
 // Needs takes O(replicas) time for a healthy partition, and otherwise O(nodes).
 func (t *Topology) Needs(p *Partition, nodeID string, absence Absence) Need {
 	r := p.Replica(nodeID)
-	if r == nil || (absence != AbsenceUnassign && r.State != ReplicaInSync && !r.waitsOnlyForMachine()) {
+	switch {
+	case r == nil:
 		return NeedNone
+	case absence == AbsenceUnassign:
+		return t.needsForUnassignment(p, r, t.countOthers(p, r, absence))
+	case r.State == ReplicaInSync || r.waitsOnlyForMachine():
+		return t.needsForStop(p, t.countOthers(p, r, absence))
 	}
-	unassigns := absence == AbsenceUnassign
+	return NeedNone // No write depends on the replica, and a stop keeps its data.
+}
+
+// replicaClass says what a replica can do for its partition while another replica is absent.
+type replicaClass uint8
+
+const (
+	// classServing is the usual class. The replica stores writes, and could be the primary.
+	classServing replicaClass = iota
+	// classUnavailable means that the replica is not in-sync, or that its node is down, stopping or stuck.
+	classUnavailable
+	// classBadData means that the replica has data that is unreadable or wrong.
+	classBadData
+	// classMachineStopped means that the replica cannot serve, because its state machine has stopped.
+	classMachineStopped
+	// classLogOnly is like classMachineStopped, but the replica's log counts toward the minimum for writes.
+	classLogOnly
+	// classJoinsForWrites means that the replica is not in-sync, but joins as soon as writes need it. It occurs only
+	// while stopped machines are ignored.
+	classJoinsForWrites
+
+	classCount
+)
+
+// classify returns the class of the replica r on the node n, during the absence of another replica. If
+// ignoresMachines is set, only the tables of r matter.
+func classify(r *Replica, n *Node, absence Absence, ignoresMachines bool) replicaClass {
+	storesWrites := n.Stays() && n.CanServe() && n.Impairment != ImpairmentDiskStuck
+	switch {
+	case r.HasBadData():
+		return classBadData
+	case r.MachineStopped && !ignoresMachines:
+		if absence == AbsenceStop && storesWrites && (r.State == ReplicaInSync || r.waitsOnlyForMachine()) {
+			return classLogOnly
+		}
+		return classMachineStopped
+	case !storesWrites:
+		return classUnavailable
+	case r.State == ReplicaInSync:
+		return classServing
+	case absence == AbsencePlannedStop && canRejoin(r, n):
+		return classServing // The stop waits until the replica is in-sync.
+	case r.waitsOnlyForMachine():
+		return classJoinsForWrites
+	}
+	return classUnavailable
+}
+
+// canRejoin reports whether the replica r on the node n is lagging, and can be expected to catch up.
+func canRejoin(r *Replica, n *Node) bool {
+	return r.State == ReplicaLagging && !r.FallingBehind && n.Impairment != ImpairmentDiskFull
+}
+
+// replicaCounts has the number of replicas in each class.
+type replicaCounts [classCount]int
+
+// countOthers classifies the replicas of p other than the absent one.
+func (t *Topology) countOthers(p *Partition, absent *Replica, absence Absence) (others replicaCounts) {
 	// A machine that has stopped here loses nothing by a stop, which may bring its fix. Only the tables count then.
-	ignoresMachines := r.MachineStopped && !unassigns
-	var remaining, logOnly int
-	var othersHaveBadData, othersHaveStopped bool
-	for _, other := range p.Replicas {
-		n := t.Node(other.Node)
-		storesWrites := n.Stays() && n.CanServe() && n.Impairment != ImpairmentDiskStuck
-		switch {
-		case n.ID == nodeID:
-		case other.HasBadData():
-			othersHaveBadData = true
-		case other.MachineStopped && !ignoresMachines:
-			othersHaveStopped = true
-			if absence == AbsenceStop && storesWrites && (other.State == ReplicaInSync || other.waitsOnlyForMachine()) {
-				logOnly++
-			}
-		case !storesWrites:
-		case other.State == ReplicaInSync, absence == AbsencePlannedStop && other.State == ReplicaLagging &&
-			!other.FallingBehind && n.Impairment != ImpairmentDiskFull:
-			remaining++
-		case other.waitsOnlyForMachine():
-			logOnly++
+	ignoresMachines := absent.MachineStopped && absence != AbsenceUnassign
+	for i := range p.Replicas {
+		if r := &p.Replicas[i]; r.Node != absent.Node {
+			others[classify(r, t.Node(r.Node), absence, ignoresMachines)]++
 		}
 	}
+	return others
+}
+
+// needsForStop decides whether the other replicas can serve p alone for a while.
+func (t *Topology) needsForStop(p *Partition, others replicaCounts) Need {
 	switch {
-	case remaining == 0 && othersHaveBadData:
-		return NeedRepair
-	case remaining == 0 && othersHaveStopped:
-		return NeedMachine
-	case remaining == 0, unassigns && p.Primary == "":
+	case others[classServing] == 0:
+		return others.whyNoneServes()
+	case !t.acceptsWritesWith(p, others):
+		return NeedWrites
+	}
+	return NeedNone
+}
+
+// needsForUnassignment decides whether the other replicas can replace r for good. It asks more than needsForStop,
+// because the node of r will delete its data.
+func (t *Topology) needsForUnassignment(p *Partition, r *Replica, others replicaCounts) Need {
+	serving := others[classServing]
+	switch {
+	case serving == 0:
+		return others.whyNoneServes()
+	case p.Primary == "":
 		// The replicas of an offline partition may have lost writes. Only its election shows which one is the newest.
 		return NeedLastCopy
 	case p.isUnfinishedCopy(r):
 		return NeedNone // The partition has never counted on this data.
-	case unassigns && !p.survivesDeletionOf(r):
+	case !p.survivesDeletionOf(r):
 		return NeedRepair
-	case remaining+logOnly < t.MinInSyncReplicas(p) && t.HasStores():
+	case !t.acceptsWritesWith(p, others):
 		return NeedWrites
-	case unassigns && remaining < t.Config.ReplicationFactor && remaining < t.replicasToKeep(p, r):
+	case serving < t.Config.ReplicationFactor && serving < t.replicasToKeep(p, r):
 		return NeedReplacement
 	}
 	return NeedNone
+}
+
+// whyNoneServes returns the reason to keep the last replica that can serve. It names what an operator must fix first.
+func (c replicaCounts) whyNoneServes() Need {
+	switch {
+	case c[classBadData] > 0:
+		return NeedRepair
+	case c[classMachineStopped]+c[classLogOnly] > 0:
+		return NeedMachine
+	}
+	return NeedLastCopy
+}
+
+// acceptsWritesWith reports whether the counted replicas reach the minimum for writes. A cluster without stores has no
+// such minimum.
+func (t *Topology) acceptsWritesWith(p *Partition, c replicaCounts) bool {
+	return c[classServing]+c[classLogOnly]+c[classJoinsForWrites] >= t.MinInSyncReplicas(p) || !t.HasStores()
 }
 
 // waitsOnlyForMachine reports whether only a stopped machine keeps r out of the in-sync set. It receives all writes,

@@ -112,10 +112,7 @@ var mutations = []mutation{
 	{
 		defect: "a node that is down loses its replicas without a replacement",
 		edits: []edit{
-			{
-				"internal/topology/spare.go",
-				"if r == nil || (absence", "if r == nil || !t.Active(nodeID) || (absence",
-			},
+			{"internal/topology/spare.go", "case r == nil:", "case r == nil, !t.Active(nodeID):"},
 			{"raftstore/fsm/former.go", "if n.State == topology.NodeDown &&", "if false &&"},
 		},
 		cell: "tables/two-machines/2-nodes", symptom: lostWrites,
