@@ -36,6 +36,10 @@ func parsePartition(t *testing.T, factor int, tables bool, nodes, move string) (
 				n.RestartTTL = time.Minute
 			case "stuck":
 				n.Impairment = ImpairmentDiskStuck
+			case "full":
+				n.Impairment = ImpairmentDiskFull
+			case "store-down":
+				n.Impairment = ImpairmentStoreDown
 			case "volatile":
 				n.Storage = StorageVolatile
 			case "cordon", "drain", "leave":
@@ -63,6 +67,48 @@ func parsePartition(t *testing.T, factor int, tables bool, nodes, move string) (
 	return topo, p
 }
 
+func TestClassify(t *testing.T) {
+	t.Parallel()
+	for _, test := range []struct {
+		replica                     string
+		stop, plannedStop, unassign replicaClass
+		// ignoringMachines is for the stop of a replica whose own machine has stopped.
+		ignoringMachines replicaClass
+	}{
+		{"", classServing, classServing, classServing, classServing},
+		{"full", classServing, classServing, classServing, classServing},
+		{"damaged", classBadData, classBadData, classBadData, classBadData},
+		{"damaged,machine-stopped,down", classBadData, classBadData, classBadData, classBadData},
+
+		{"learner", classUnavailable, classUnavailable, classUnavailable, classUnavailable},
+		{"down", classUnavailable, classUnavailable, classUnavailable, classUnavailable},
+		{"stopping", classUnavailable, classUnavailable, classUnavailable, classUnavailable},
+		{"stuck", classUnavailable, classUnavailable, classUnavailable, classUnavailable},
+		{"store-down", classUnavailable, classUnavailable, classUnavailable, classUnavailable},
+
+		// Only a planned stop waits for a lagging replica, and only if that can catch up.
+		{"lagging", classUnavailable, classServing, classUnavailable, classUnavailable},
+		{"lagging,behind", classUnavailable, classUnavailable, classUnavailable, classUnavailable},
+		{"lagging,full", classUnavailable, classUnavailable, classUnavailable, classUnavailable},
+
+		// Only an ordinary stop counts on the log of a replica whose machine has stopped.
+		{"machine-stopped", classLogOnly, classMachineStopped, classMachineStopped, classServing},
+		{"machine-stopped,learner", classLogOnly, classMachineStopped, classMachineStopped, classJoinsForWrites},
+		{"machine-stopped,lagging", classMachineStopped, classMachineStopped, classMachineStopped, classUnavailable},
+		{"machine-stopped,down", classMachineStopped, classMachineStopped, classMachineStopped, classUnavailable},
+	} {
+		topo, p := parsePartition(t, 3, true, "a:"+test.replica, "")
+		r, n := p.Replica("a"), topo.Node("a")
+		got := [...]replicaClass{
+			classify(r, n, AbsenceStop, false), classify(r, n, AbsencePlannedStop, false),
+			classify(r, n, AbsenceUnassign, false), classify(r, n, AbsenceStop, true),
+		}
+		if want := [...]replicaClass{test.stop, test.plannedStop, test.unassign, test.ignoringMachines}; got != want {
+			t.Errorf("%q: got the classes %v, want %v", test.replica, got, want)
+		}
+	}
+}
+
 func TestNeeds(t *testing.T) {
 	t.Parallel()
 	// Every row asks about node b.
@@ -87,6 +133,7 @@ func TestNeeds(t *testing.T) {
 		{2, true, "a b:learner,down,volatile", "", NeedNone, NeedNone},
 		{2, true, "a b:learner,down,drain", "", NeedNone, NeedNone},
 		{2, true, "a:down b:learner,drain", "", NeedNone, NeedLastCopy},
+		{2, true, "a:down b c d", "", NeedNone, NeedLastCopy},
 
 		// A move proceeds despite a replica that is behind, but its source replaces one that stops or has failed.
 		{3, true, "a b:drain c:learner d", "b>d", NeedNone, NeedNone},
@@ -108,6 +155,7 @@ func TestNeeds(t *testing.T) {
 		{3, true, "a b:leave c:leave,empty", "", NeedNone, NeedNone},
 
 		{2, true, "a:damaged b", "", NeedRepair, NeedRepair},
+		{3, true, "a:damaged b c:machine-stopped", "", NeedRepair, NeedRepair},
 		{2, true, "a b:learner,damaged c", "", NeedNone, NeedRepair},
 		{2, true, "a b:learner,damaged c", "b>c", NeedNone, NeedNone},
 
@@ -128,6 +176,11 @@ func TestNeeds(t *testing.T) {
 		{3, true, "a b:machine-stopped,learner,damaged c d", "", NeedNone, NeedRepair},
 		{3, true, "a b:machine-stopped,learner c d e:damaged", "", NeedNone, NeedRepair},
 		{1, true, "a:machine-stopped b:machine-stopped", "", NeedNone, NeedMachine},
+
+		// While its own machine has stopped, its stop depends only on the tables of the others.
+		{3, true, "a b:machine-stopped c:machine-stopped,learner", "", NeedNone, NeedWrites},
+		{3, true, "a b:machine-stopped,learner c:learner", "", NeedWrites, NeedWrites},
+		{3, true, "a:machine-stopped,learner b:machine-stopped", "", NeedLastCopy, NeedMachine},
 
 		// An unfinished copy goes, unless it may be all that remains.
 		{3, true, "a b:learner", ">b", NeedNone, NeedNone},
