@@ -25,7 +25,7 @@ func (c MoveStart) apply(d *draft) Outcome {
 	case !textcheck.IsPrintable(string(c.Reason), maxReasonBytes):
 		return invalid("Reason: use at most 32 printable bytes")
 	}
-	if outcome := c.checkSourceAndTarget(d, p); !outcome.Changed() {
+	if outcome := c.checkSourceAndTarget(&d.next, p); !outcome.Changed() {
 		return outcome
 	}
 
@@ -41,30 +41,55 @@ func (c MoveStart) apply(d *draft) Outcome {
 }
 
 // checkSourceAndTarget returns changed() if the move is allowed, and otherwise the outcome that rejects it.
-func (c MoveStart) checkSourceAndTarget(d *draft, p *topology.Partition) Outcome {
-	source, target := p.Replica(c.From), p.Replica(c.To)
+func (c MoveStart) checkSourceAndTarget(t *topology.Topology, p *topology.Partition) Outcome {
 	switch {
-	case c.RoleOnly && p.Primary != c.From:
-		return conflict("the source is not the primary")
-	case c.RoleOnly && (c.To == c.From || target == nil || target.State != topology.ReplicaInSync):
-		return conflict("the target is not an in-sync replica")
-	case c.RoleOnly && target.Damaged() && hasIntactPrimary(&d.next, p):
-		return conflict("the target is damaged: wait for its repair")
-	case !c.RoleOnly && c.From != "" && source == nil:
+	case c.RoleOnly:
+		return c.checkRoleMove(t, p)
+	case c.From != "" && p.Replica(c.From) == nil:
 		return invalid("the source holds no replica")
-	case c.To == "" && p.Primary == c.From:
-		return invalid("the primary cannot be removed: move its role first")
-	case c.To == "" && !d.next.CanSpare(p, c.From, topology.AbsenceUnassign):
-		return conflict(p.ID + " " + string(d.next.Needs(p, c.From, topology.AbsenceUnassign)))
 	case c.To == "":
-		return changed()
-	case !c.RoleOnly && c.Reason == topology.ReasonManual && c.From == "":
-		return invalid("From is empty: name the replica to move")
-	case !c.RoleOnly && target != nil:
-		return invalid("the target already holds a replica")
-	case !d.next.Active(c.To):
+		return c.checkRemoval(t, p)
+	}
+	return c.checkCopy(t, p)
+}
+
+// checkRoleMove checks a move that gives the primary role to another replica.
+func (c MoveStart) checkRoleMove(t *topology.Topology, p *topology.Partition) Outcome {
+	target := p.Replica(c.To)
+	switch {
+	case p.Primary != c.From:
+		return conflict("the source is not the primary")
+	case c.To == c.From || target == nil || target.State != topology.ReplicaInSync:
+		return conflict("the target is not an in-sync replica")
+	case target.Damaged() && hasIntactPrimary(t, p):
+		return conflict("the target is damaged: wait for its repair")
+	case !t.Active(c.To):
 		return conflict("the target is not active")
-	case !c.RoleOnly && d.next.Node(c.To).ForwardOnly:
+	}
+	return changed()
+}
+
+// checkRemoval checks a move that removes a replica without replacing it.
+func (c MoveStart) checkRemoval(t *topology.Topology, p *topology.Partition) Outcome {
+	if p.Primary == c.From {
+		return invalid("the primary cannot be removed: move its role first")
+	}
+	if need := t.Needs(p, c.From, topology.AbsenceUnassign); need != topology.NeedNone {
+		return conflict(p.ID + " " + string(need))
+	}
+	return changed()
+}
+
+// checkCopy checks a move that adds a replica, which replaces that of the source if there is one.
+func (c MoveStart) checkCopy(t *topology.Topology, p *topology.Partition) Outcome {
+	switch {
+	case c.Reason == topology.ReasonManual && c.From == "":
+		return invalid("From is empty: name the replica to move")
+	case p.Replica(c.To) != nil:
+		return invalid("the target already holds a replica")
+	case !t.Active(c.To):
+		return conflict("the target is not active")
+	case t.Node(c.To).ForwardOnly:
 		return conflict(reasonForwardOnly(c.To))
 	}
 	return changed()
