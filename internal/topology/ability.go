@@ -8,6 +8,8 @@ package topology
 //
 //	State          CanServe CanKeepReplicas CanTakeReplicas CanStayPrimary CanBecomePrimary CanVote Stays Draining
 //	healthy        yes      yes             yes             yes            yes              yes     yes   -
+//	has problems   yes      yes             yes             yes            yes              yes     yes   -
+//	excluded       yes      yes             yes             yes            yes              yes     yes   -
 //	doubted        yes      yes             yes             yes            yes              yes     yes   -
 //	NonVoter       yes      yes             yes             yes            yes              -       yes   -
 //	cordoned       yes      yes             -               yes            -                yes     yes   -
@@ -24,7 +26,8 @@ package topology
 //	down           -        -               -               -              -                -       -     -
 //
 // A node may be in several states. Each answer that differs from that of a healthy node then applies. "Doubted" and
-// "unfit" are values of [Fitness]. For one partition, see also [Topology.LacksStoreFor] and [Topology.Penalty].
+// "unfit" are values of [Fitness], and [Node] explains the ways to be unwell. The topology only displays an exclusion:
+// the planner withholds the replicas itself. For one partition, see [Topology.LacksStoreFor] and [Topology.Penalty].
 func (n *Node) CanServe() bool { return n.State == NodeActive && n.Impairment != ImpairmentStoreDown }
 
 // CanKeepReplicas reports whether the node's replicas may remain on it: it is active and not draining.

@@ -14,6 +14,8 @@ import (
 var nodeStates = []map[string]func(*Node){
 	{"down": func(n *Node) { n.State = NodeDown }},
 	{"stopping": func(n *Node) { n.RestartTTL = time.Minute }},
+	{"has problems": func(n *Node) { n.Problems = []ServiceProblem{{Kind: ProblemReplicationFailing}} }},
+	{"excluded": func(n *Node) { n.ExcludedUntil = 1 }},
 	{"NonVoter": func(n *Node) { n.NonVoter = true }},
 	{"ForwardOnly": func(n *Node) { n.ForwardOnly = true }},
 	{

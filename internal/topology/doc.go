@@ -18,7 +18,7 @@
 // # Where to read on
 //
 // [Replica] and [Move] are state machines. Each has a diagram, a case, and one transition function.
-// [Node.CanServe] has the table of the work that a node may take in each of its states.
+// [Node] has a table of the ways to be unwell, and [Node.CanServe] one of the work that a node may take in each state.
 // [Topology.Needs] decides whether a partition can spare a replica, and [Election] when an offline one may resume.
 // [Member] and [Lease] are not replicated. They are what gossip and the leases have observed about a [Node].
 //

@@ -21,7 +21,42 @@ const (
 
 // Node is the cluster's record of one process that embeds ClusterKit.
 // A Node inside a Topology is immutable. To change one, copy it, including its maps and slices.
+//
+// The record has four writers: the process itself, an operator, the planner, and package fsm, which derives fields
+// from the commands of the other three. The fields are in sections by their writer. Add a new one to its section, but
+// do not move the others, because their order is that of the stored JSON.
+//
+// # An active node that is unwell
+//
+// Suppose that the disk of node-3 becomes slow. Its process notices that, and reports an impairment. The same commit
+// suspends the node, its fitness falls to [Unfit], and its primary roles move. If a job keeps failing there instead,
+// the process cannot know whether the node is to blame. It reports a problem, and the planner suspends it only if the
+// job works elsewhere. So two of these five are reports, two are decisions, and one is a summary:
+//
+//	               who sets it   what it means          what the node may still do     what ends it
+//	Impairment     the process   its disk, store or     keep its replicas; its roles   the process withdraws
+//	                             machine is at fault    move to any fitter replica     it, or restarts
+//
+//	Problems       the process   its jobs, hooks or     everything: they are only      the process withdraws
+//	                             calls keep failing     evidence for a suspension      them, or registers again
+//
+//	Suspension     the planner,  roles and the Raft     keep its replicas, and the     a wait without evidence,
+//	               or fsm for    leadership prefer      roles for which no node is     often with a trial; or
+//	               an impairment other nodes            better                         a restart
+//
+//	Fitness        computed from how serious the        Fit, Doubted: answer requests  it rises as the
+//	               Suspension    suspension is          Unfit, Stuck: lead only if no  suspension ends
+//	                                                    replica is fitter
+//
+//	ExcludedUntil  the planner   it keeps crashing, and everything, except get new     it has run for a minute,
+//	                             each return is a copy  replicas                       longer after a relapse
+//
+// Two impairments cost more: a node gets no new replicas while its disk is full or its store is down, and in the
+// second case it cannot serve either. [Node.CanServe] has the exact answers. A restart does not end the suspension
+// of a flapping node, unless it has stopped gracefully.
 type Node struct {
+	// The process declares these fields when it registers. Each registration replaces them.
+
 	// ID is the node ID that the operator configured. It is unique within the cluster.
 	ID string
 	// UUID identifies the node's data directory, and is also its Raft server ID. A node that loses its data
@@ -41,6 +76,7 @@ type Node struct {
 	// Zone is the node's failure domain. It may be empty.
 	Zone string
 	// Weight determines the node's share of replicas and primaries, relative to other nodes. It is at least 1.
+	// An operator can override it; see WeightSet.
 	Weight int
 	// ForwardOnly reports whether the node has asked to own no partitions. See [Node.Draining].
 	ForwardOnly bool `json:",omitempty"`
@@ -81,11 +117,14 @@ type Node struct {
 	// release supports. A value of 0 means version.FirstCluster.
 	MinClusterVersion int `json:",omitempty"`
 	MaxClusterVersion int `json:",omitempty"`
+
+	// Package fsm writes these fields as the node registers, fails and returns. It ignores what a registration has in
+	// this section and the following ones.
+
 	// State is the committed liveness state.
 	State NodeState
 	// Reason is the reason why the node is down. It is empty while the node is active.
 	Reason DownReason
-
 	// JoinIndex is the Raft index at which the node's ID got this record. It survives a restart, even with a new data
 	// directory. The nodes with the lowest values are preferred as voters.
 	JoinIndex uint64 `json:",omitempty"`
@@ -94,15 +133,16 @@ type Node struct {
 	// Since is the time of that change in Unix milliseconds, by the leader's wall clock. Use it only for display and
 	// for approximate durations.
 	Since int64 `json:",omitempty"`
-
 	// Newcomer marks a node that has started empty, because its data directory is new or its data is volatile. Its
 	// readiness may still be waiting for copies, so the planner starts them without its usual delays. See
 	// [Topology.LacksRedundancy] and [Topology.SettledNewcomers].
 	Newcomer bool `json:",omitempty"`
-
 	// Abandoned reports whether a disaster recovery has continued without the node, which has not returned since.
 	// An [Election] does not insist on its replicas.
 	Abandoned bool `json:",omitempty"`
+
+	// An operator sets these fields. A process that leaves or stops makes the same requests for itself, and the
+	// planner withdraws those that have become obsolete.
 
 	// Intent is the maintenance state that an operator has requested. It persists across restarts.
 	Intent NodeIntent `json:",omitempty"`
@@ -111,10 +151,16 @@ type Node struct {
 	// RestartTTL is the maximum expected downtime of an announced restart, or 0 if no restart is announced. The node's
 	// next start clears it.
 	RestartTTL time.Duration `json:",omitempty"`
+
+	// The planner decides these fields.
+
 	// Suspension says why roles avoid the node. A restart clears it, unless a flapping node has failed again.
 	Suspension Suspension `json:",omitzero"`
 	// ExcludedUntil is when a node in a crash loop gets replicas again, or 0. Like Since, it is only for display.
 	ExcludedUntil int64 `json:",omitempty"`
+
+	// The process reports these fields while it runs.
+
 	// Impairment is the fault that this incarnation has reported about itself, which suspends it. While its disk is
 	// full, it also gets no new replicas and loses those that stay out of sync.
 	Impairment Impairment `json:",omitempty"`
@@ -124,6 +170,9 @@ type Node struct {
 	// CapacityBytes is the total size of the replicas that the node's tables can hold, or 0 if it is unknown. It
 	// excludes the space of other programs and the room for compactions. It survives a restart. See [Watermark].
 	CapacityBytes int64 `json:",omitempty"`
+
+	// Package fsm keeps this history, as it applies the reports and decisions above and those about replicas.
+
 	// RecoveredIndex is the Raft index at which [Suspension.IsUnfit] last became false, or 0 if it has not since the
 	// node became active. It reveals a fault that began and ended between two observed topologies.
 	RecoveredIndex uint64 `json:",omitempty"`

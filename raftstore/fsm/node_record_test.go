@@ -31,6 +31,16 @@ func TestNewNodeRecord_KeepsOnlyWhatANodeMayDeclare(t *testing.T) {
 				"newNodeRecord, and copy it in inheritOverrides if it must survive a restart", field.Name, isKept)
 		}
 	}
+
+	firstDerived, _ := requested.Type().FieldByName("State")
+	for field := range requested.Type().Fields() {
+		isFromProcess := slices.Contains(declared, field.Name) ||
+			field.Name == "MachineVersions" || field.Name == "TablesOnDisk"
+		if isInFirstSection := field.Index[0] < firstDerived.Index[0]; isInFirstSection != isFromProcess {
+			t.Errorf("Node.%s is in the wrong section: put the fields of a registration, and only those, before State",
+				field.Name)
+		}
+	}
 }
 
 // setNonZero gives v, or each of its fields, a value other than its zero value.
