@@ -37,7 +37,7 @@ const (
 //	Impairment     the process   its disk, store or     keep its replicas; its roles   the process withdraws
 //	                             machine is at fault    move to any fitter replica     it, or restarts
 //
-//	Problems       the process   its jobs, hooks or     everything: they are only      the process withdraws
+//	Problems       the process   its jobs, hooks or     everything, but they count as  the process withdraws
 //	                             calls keep failing     evidence for a suspension      them, or registers again
 //
 //	Suspension     the planner,  roles and the Raft     keep its replicas, and the     a wait without evidence,
