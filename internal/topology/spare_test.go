@@ -8,10 +8,10 @@ import (
 	"time"
 )
 
-// sparePartition builds a topology with one partition, whose primary is the first node. Each word of nodes is an ID
+// parsePartition builds a topology with one partition, whose primary is the first node. Each word of nodes is an ID
 // with optional attributes, such as "c:learner,down". A node without attributes has an intact replica. move has the
 // form "from>to".
-func sparePartition(t *testing.T, factor int, tables bool, nodes, move string) (*Topology, *Partition) {
+func parsePartition(t *testing.T, factor int, tables bool, nodes, move string) (*Topology, *Partition) {
 	p := &Partition{ID: "partition-0", Epoch: 1}
 	topo := &Topology{Config: Config{ReplicationFactor: factor}, Partitions: []*Partition{p}}
 	for _, word := range strings.Fields(nodes) {
@@ -36,6 +36,10 @@ func sparePartition(t *testing.T, factor int, tables bool, nodes, move string) (
 				n.RestartTTL = time.Minute
 			case "stuck":
 				n.Impairment = ImpairmentDiskStuck
+			case "full":
+				n.Impairment = ImpairmentDiskFull
+			case "store-down":
+				n.Impairment = ImpairmentStoreDown
 			case "volatile":
 				n.Storage = StorageVolatile
 			case "cordon", "drain", "leave":
@@ -63,6 +67,48 @@ func sparePartition(t *testing.T, factor int, tables bool, nodes, move string) (
 	return topo, p
 }
 
+func TestClassify(t *testing.T) {
+	t.Parallel()
+	for _, test := range []struct {
+		replica                     string
+		stop, plannedStop, unassign replicaClass
+		// ignoringMachines is for the stop of a replica whose own machine has stopped.
+		ignoringMachines replicaClass
+	}{
+		{"", classServing, classServing, classServing, classServing},
+		{"full", classServing, classServing, classServing, classServing},
+		{"damaged", classBadData, classBadData, classBadData, classBadData},
+		{"damaged,machine-stopped,down", classBadData, classBadData, classBadData, classBadData},
+
+		{"learner", classUnavailable, classUnavailable, classUnavailable, classUnavailable},
+		{"down", classUnavailable, classUnavailable, classUnavailable, classUnavailable},
+		{"stopping", classUnavailable, classUnavailable, classUnavailable, classUnavailable},
+		{"stuck", classUnavailable, classUnavailable, classUnavailable, classUnavailable},
+		{"store-down", classUnavailable, classUnavailable, classUnavailable, classUnavailable},
+
+		// Only a planned stop waits for a lagging replica, and only if that can catch up.
+		{"lagging", classUnavailable, classServing, classUnavailable, classUnavailable},
+		{"lagging,behind", classUnavailable, classUnavailable, classUnavailable, classUnavailable},
+		{"lagging,full", classUnavailable, classUnavailable, classUnavailable, classUnavailable},
+
+		// Only an ordinary stop counts on the log of a replica whose machine has stopped.
+		{"machine-stopped", classLogOnly, classMachineStopped, classMachineStopped, classServing},
+		{"machine-stopped,learner", classLogOnly, classMachineStopped, classMachineStopped, classJoinsForWrites},
+		{"machine-stopped,lagging", classMachineStopped, classMachineStopped, classMachineStopped, classUnavailable},
+		{"machine-stopped,down", classMachineStopped, classMachineStopped, classMachineStopped, classUnavailable},
+	} {
+		topo, p := parsePartition(t, 3, true, "a:"+test.replica, "")
+		r, n := p.Replica("a"), topo.Node("a")
+		got := [...]replicaClass{
+			classify(r, n, AbsenceStop, false), classify(r, n, AbsencePlannedStop, false),
+			classify(r, n, AbsenceUnassign, false), classify(r, n, AbsenceStop, true),
+		}
+		if want := [...]replicaClass{test.stop, test.plannedStop, test.unassign, test.ignoringMachines}; got != want {
+			t.Errorf("%q: got the classes %v, want %v", test.replica, got, want)
+		}
+	}
+}
+
 func TestNeeds(t *testing.T) {
 	t.Parallel()
 	// Every row asks about node b.
@@ -87,6 +133,7 @@ func TestNeeds(t *testing.T) {
 		{2, true, "a b:learner,down,volatile", "", NeedNone, NeedNone},
 		{2, true, "a b:learner,down,drain", "", NeedNone, NeedNone},
 		{2, true, "a:down b:learner,drain", "", NeedNone, NeedLastCopy},
+		{2, true, "a:down b c d", "", NeedNone, NeedLastCopy},
 
 		// A move proceeds despite a replica that is behind, but its source replaces one that stops or has failed.
 		{3, true, "a b:drain c:learner d", "b>d", NeedNone, NeedNone},
@@ -108,6 +155,7 @@ func TestNeeds(t *testing.T) {
 		{3, true, "a b:leave c:leave,empty", "", NeedNone, NeedNone},
 
 		{2, true, "a:damaged b", "", NeedRepair, NeedRepair},
+		{3, true, "a:damaged b c:machine-stopped", "", NeedRepair, NeedRepair},
 		{2, true, "a b:learner,damaged c", "", NeedNone, NeedRepair},
 		{2, true, "a b:learner,damaged c", "b>c", NeedNone, NeedNone},
 
@@ -121,7 +169,7 @@ func TestNeeds(t *testing.T) {
 		{3, true, "a b c:machine-stopped,stopping", "", NeedWrites, NeedRepair},
 		{3, true, "a:machine-stopped b c:machine-stopped", "", NeedMachine, NeedMachine},
 
-		// It goes like any other spare replica, unless the partition has bad data.
+		// It goes like any other surplus replica, unless the partition has bad data.
 		{3, true, "a b:machine-stopped,learner c d", "", NeedNone, NeedNone},
 		{3, true, "a b:machine-stopped,learner,drain c", "", NeedNone, NeedNone},
 		{3, true, "a b:machine-stopped,learner c", "", NeedNone, NeedReplacement},
@@ -129,12 +177,17 @@ func TestNeeds(t *testing.T) {
 		{3, true, "a b:machine-stopped,learner c d e:damaged", "", NeedNone, NeedRepair},
 		{1, true, "a:machine-stopped b:machine-stopped", "", NeedNone, NeedMachine},
 
+		// While its own machine has stopped, its stop depends only on the tables of the others.
+		{3, true, "a b:machine-stopped c:machine-stopped,learner", "", NeedNone, NeedWrites},
+		{3, true, "a b:machine-stopped,learner c:learner", "", NeedWrites, NeedWrites},
+		{3, true, "a:machine-stopped,learner b:machine-stopped", "", NeedLastCopy, NeedMachine},
+
 		// An unfinished copy goes, unless it may be all that remains.
 		{3, true, "a b:learner", ">b", NeedNone, NeedNone},
 		{3, true, "a:down b:learner", ">b", NeedNone, NeedLastCopy},
 	} {
 		name := fmt.Sprintf("factor %d, tables %v, nodes %q, move %q", test.factor, test.tables, test.nodes, test.move)
-		topo, p := sparePartition(t, test.factor, test.tables, test.nodes, test.move)
+		topo, p := parsePartition(t, test.factor, test.tables, test.nodes, test.move)
 		if got := topo.Needs(p, "b", AbsenceStop); got != test.stop {
 			t.Errorf("%s: a stop: got %q, want %q", name, got, test.stop)
 		}
@@ -146,7 +199,7 @@ func TestNeeds(t *testing.T) {
 
 func TestNeeds_HaltsARolloutAtAStoppedMachine(t *testing.T) {
 	t.Parallel()
-	topo, p := sparePartition(t, 3, true, "a b c:machine-stopped,learner", "")
+	topo, p := parsePartition(t, 3, true, "a b c:machine-stopped,learner", "")
 	for node, want := range map[string]Need{"b": NeedWrites, "c": NeedNone} {
 		if got := topo.Needs(p, node, AbsencePlannedStop); got != want {
 			t.Errorf("a planned stop of %s: got %q, want %q", node, got, want)
@@ -171,7 +224,7 @@ func TestSafeToRestart_AcceptsOnlyUnavoidableDowntime(t *testing.T) {
 		{3, 3, "a:stopping b c:learner", false},
 		{1, 0, "b c:empty", true},
 	} {
-		topo, _ := sparePartition(t, test.factor, true, test.nodes, "")
+		topo, _ := parsePartition(t, test.factor, true, test.nodes, "")
 		topo.Settings.MinInSyncReplicas = test.minimum
 		if got := topo.SafeToRestart("b", AbsenceStop); got.Safe != test.want {
 			t.Errorf("%+v: got %+v", test, got)
@@ -179,7 +232,7 @@ func TestSafeToRestart_AcceptsOnlyUnavoidableDowntime(t *testing.T) {
 	}
 }
 
-func TestLacksSpareCopy(t *testing.T) {
+func TestLacksRedundancy(t *testing.T) {
 	t.Parallel()
 	for _, test := range []struct {
 		factor int
@@ -204,13 +257,13 @@ func TestLacksSpareCopy(t *testing.T) {
 		{3, true, "a b c:learner,damaged d:empty", false},
 		{3, true, "a:down b:empty", false},
 	} {
-		topo, p := sparePartition(t, test.factor, test.tables, test.nodes, "")
-		if got := topo.LacksSpareCopy(p); got != test.want {
+		topo, p := parsePartition(t, test.factor, test.tables, test.nodes, "")
+		if got := topo.LacksRedundancy(p); got != test.want {
 			t.Errorf("%+v: got %t", test, got)
 		}
 		paused, withoutHealing := *topo, *topo
 		paused.Pause, withoutHealing.Settings.HealAfter = &Pause{}, -1
-		if paused.LacksSpareCopy(p) || withoutHealing.LacksSpareCopy(p) {
+		if paused.LacksRedundancy(p) || withoutHealing.LacksRedundancy(p) {
 			t.Errorf("%+v: a new node waits for a copy that will not start", test)
 		}
 	}
@@ -230,7 +283,7 @@ func TestHasReachedThreeReplicas(t *testing.T) {
 		{"a b c:drain", true, true},
 		{"a b c:leave", true, false},
 	} {
-		topo, p := sparePartition(t, 3, true, test.nodes, "")
+		topo, p := parsePartition(t, 3, true, test.nodes, "")
 		p.ReachedThreeReplicas = test.before
 		if got := topo.HasReachedThreeReplicas(p); got != test.want {
 			t.Errorf("%+v: got %t", test, got)

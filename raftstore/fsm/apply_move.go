@@ -25,7 +25,7 @@ func (c MoveStart) apply(d *draft) Outcome {
 	case !textcheck.IsPrintable(string(c.Reason), maxReasonBytes):
 		return invalid("Reason: use at most 32 printable bytes")
 	}
-	if outcome := c.checkSourceAndTarget(d, p); !outcome.Changed() {
+	if outcome := c.checkSourceAndTarget(&d.next, p); !outcome.Changed() {
 		return outcome
 	}
 
@@ -41,30 +41,55 @@ func (c MoveStart) apply(d *draft) Outcome {
 }
 
 // checkSourceAndTarget returns changed() if the move is allowed, and otherwise the outcome that rejects it.
-func (c MoveStart) checkSourceAndTarget(d *draft, p *topology.Partition) Outcome {
-	source, target := p.Replica(c.From), p.Replica(c.To)
+func (c MoveStart) checkSourceAndTarget(t *topology.Topology, p *topology.Partition) Outcome {
 	switch {
-	case c.RoleOnly && p.Primary != c.From:
-		return conflict("the source is not the primary")
-	case c.RoleOnly && (c.To == c.From || target == nil || target.State != topology.ReplicaInSync):
-		return conflict("the target is not an in-sync replica")
-	case c.RoleOnly && target.Damaged() && hasIntactPrimary(&d.next, p):
-		return conflict("the target is damaged: wait for its repair")
-	case !c.RoleOnly && c.From != "" && source == nil:
+	case c.RoleOnly:
+		return c.checkRoleMove(t, p)
+	case c.From != "" && p.Replica(c.From) == nil:
 		return invalid("the source holds no replica")
-	case c.To == "" && p.Primary == c.From:
-		return invalid("the primary cannot be removed: move its role first")
-	case c.To == "" && !d.next.CanSpare(p, c.From, topology.AbsenceUnassign):
-		return conflict(p.ID + " " + string(d.next.Needs(p, c.From, topology.AbsenceUnassign)))
 	case c.To == "":
-		return changed()
-	case !c.RoleOnly && c.Reason == topology.ReasonManual && c.From == "":
-		return invalid("From is empty: name the replica to move")
-	case !c.RoleOnly && target != nil:
-		return invalid("the target already holds a replica")
-	case !d.next.Active(c.To):
+		return c.checkRemoval(t, p)
+	}
+	return c.checkCopy(t, p)
+}
+
+// checkRoleMove checks a move that gives the primary role to another replica.
+func (c MoveStart) checkRoleMove(t *topology.Topology, p *topology.Partition) Outcome {
+	target := p.Replica(c.To)
+	switch {
+	case p.Primary != c.From:
+		return conflict("the source is not the primary")
+	case c.To == c.From || target == nil || target.State != topology.ReplicaInSync:
+		return conflict("the target is not an in-sync replica")
+	case target.Damaged() && hasIntactPrimary(t, p):
+		return conflict("the target is damaged: wait for its repair")
+	case !t.Active(c.To):
 		return conflict("the target is not active")
-	case !c.RoleOnly && d.next.Node(c.To).ForwardOnly:
+	}
+	return changed()
+}
+
+// checkRemoval checks a move that removes a replica without replacing it.
+func (c MoveStart) checkRemoval(t *topology.Topology, p *topology.Partition) Outcome {
+	if p.Primary == c.From {
+		return invalid("the primary cannot be removed: move its role first")
+	}
+	if need := t.Needs(p, c.From, topology.AbsenceUnassign); need != topology.NeedNone {
+		return conflict(p.ID + " " + string(need))
+	}
+	return changed()
+}
+
+// checkCopy checks a move that adds a replica, which replaces that of the source if there is one.
+func (c MoveStart) checkCopy(t *topology.Topology, p *topology.Partition) Outcome {
+	switch {
+	case c.Reason == topology.ReasonManual && c.From == "":
+		return invalid("From is empty: name the replica to move")
+	case p.Replica(c.To) != nil:
+		return invalid("the target already holds a replica")
+	case !t.Active(c.To):
+		return conflict("the target is not active")
+	case t.Node(c.To).ForwardOnly:
 		return conflict(reasonForwardOnly(c.To))
 	}
 	return changed()
@@ -100,7 +125,7 @@ func (c MoveAbort) apply(d *draft) Outcome {
 	p = d.mutablePartition(c.Partition)
 	move := p.Move
 	if !move.RoleOnly {
-		d.unassignIfSpare(p, move.To)
+		d.unassignIfUnneeded(p, move.To)
 	}
 	cancelMove(p, topology.MoveAborted)
 	d.recordMoveAborted()
@@ -222,11 +247,11 @@ func (c Ack) applyRevoked(d *draft, p *topology.Partition) Outcome {
 	return changed()
 }
 
-// unassignIfSpare removes the node's replica, if it has one and p can spare it. Otherwise the replica stays, and one
+// unassignIfUnneeded removes the node's replica, if it has one and p can spare it. Otherwise the replica stays, and one
 // that was leaving becomes a learner. Call it before clearing p.Move, which shows what has replaced the replica.
 //
 // Only this function unassigns a replica whose data may still exist, unless an operator forces a removal.
-func (d *draft) unassignIfSpare(p *topology.Partition, nodeID string) {
+func (d *draft) unassignIfUnneeded(p *topology.Partition, nodeID string) {
 	switch r := p.Replica(nodeID); {
 	case r == nil:
 	case d.next.CanSpare(p, nodeID, topology.AbsenceUnassign):
@@ -264,7 +289,7 @@ func (d *draft) cancelMoveIfInvalid(p *topology.Partition) {
 		unneededNode = move.From
 	}
 	if r := p.Replica(unneededNode); r != nil && r.State != topology.ReplicaInSync && !move.RoleOnly {
-		d.unassignIfSpare(p, unneededNode)
+		d.unassignIfUnneeded(p, unneededNode)
 	}
 	cancelMove(p, topology.MoveInvalidated)
 	if move.Stage != topology.StageSettle { // A move that was settling has effectively finished.

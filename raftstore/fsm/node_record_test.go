@@ -31,6 +31,16 @@ func TestNewNodeRecord_KeepsOnlyWhatANodeMayDeclare(t *testing.T) {
 				"newNodeRecord, and copy it in inheritOverrides if it must survive a restart", field.Name, isKept)
 		}
 	}
+
+	firstDerived, _ := requested.Type().FieldByName("State")
+	for field := range requested.Type().Fields() {
+		isFromProcess := slices.Contains(declared, field.Name) ||
+			field.Name == "MachineVersions" || field.Name == "TablesOnDisk"
+		if isInFirstSection := field.Index[0] < firstDerived.Index[0]; isInFirstSection != isFromProcess {
+			t.Errorf("Node.%s is in the wrong section: put the fields of a registration, and only those, before State",
+				field.Name)
+		}
+	}
 }
 
 // setNonZero gives v, or each of its fields, a value other than its zero value.
@@ -65,7 +75,7 @@ func TestRegisterNode_MakesANewcomerOfANodeThatRestartsWithoutData(t *testing.T)
 		{"volatile", topology.Node{Storage: topology.StorageVolatile}, true},
 		{"with an emptied store", topology.Node{StoreGeneration: 1}, true},
 	} {
-		// A third replica would be a spare copy, which ends the mark immediately.
+		// A third replica would add redundancy, which ends the mark immediately.
 		c := newCheckedCluster(t, topology.Config{PartitionCount: 1, ReplicationFactor: 2}, 2)
 		n := tc.restarted
 		n.ID, n.UUID, n.Incarnation = "n1", "n1", 2
