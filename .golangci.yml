@@ -112,7 +112,7 @@ linters:
       # The fixed dates of a certificate.
       - linters: [forbidigo]
         text: "wall-clock:"
-        path: ^internal/auth/secret/secret\.go
+        path: ^internal/auth/credential/secret\.go
       # The Date field of an HTTP response, which net/http would take from the same clock.
       - linters: [forbidigo]
         text: "wall-clock:"

@@ -9,7 +9,6 @@ import (
 
 	"github.com/skshohagmiah/clusterkit/internal/attach"
 	"github.com/skshohagmiah/clusterkit/internal/topology"
-	"github.com/skshohagmiah/clusterkit/internal/util/tasks"
 	"github.com/skshohagmiah/clusterkit/internal/util/wakeup"
 )
 
@@ -43,7 +42,7 @@ const (
 type inbox struct {
 	host  attach.View
 	shard *shard
-	tasks *tasks.Group
+	tasks *wakeup.TaskGroup
 	// maxBytes limits the entries of one copy.
 	maxBytes int64
 	// fetch returns the next entries of a term from its owner. It returns none at the end, and after a failure.

@@ -12,7 +12,6 @@ import (
 	"github.com/skshohagmiah/clusterkit/internal/attach"
 	"github.com/skshohagmiah/clusterkit/internal/testutil/simnet"
 	"github.com/skshohagmiah/clusterkit/internal/topology"
-	"github.com/skshohagmiah/clusterkit/internal/util/tasks"
 	"github.com/skshohagmiah/clusterkit/internal/util/wakeup"
 )
 
@@ -142,7 +141,7 @@ func TestHandover_CopyEndsAtItsLimits(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			inBubble(t, func(t *testing.T) {
 				in := &inbox{
-					shard: newShard(testOptions, new(counters)), tasks: tasks.NewGroup(clusterkit.ErrStopped),
+					shard: newShard(testOptions, new(counters)), tasks: wakeup.NewTaskGroup(clusterkit.ErrStopped),
 					maxBytes: test.maxBytes,
 				}
 				defer in.shard.close()

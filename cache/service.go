@@ -12,9 +12,8 @@ import (
 	"github.com/skshohagmiah/clusterkit/hooks/revocation"
 	"github.com/skshohagmiah/clusterkit/internal/attach"
 	"github.com/skshohagmiah/clusterkit/internal/outcome"
-	"github.com/skshohagmiah/clusterkit/internal/transport/rpcpool"
+	"github.com/skshohagmiah/clusterkit/internal/transport/rpc"
 	"github.com/skshohagmiah/clusterkit/internal/transport/streams"
-	"github.com/skshohagmiah/clusterkit/internal/util/tasks"
 	"github.com/skshohagmiah/clusterkit/internal/util/wakeup"
 )
 
@@ -49,8 +48,8 @@ type service struct {
 	options  Options
 	typeHash uint64
 	counters counters
-	tasks    *tasks.Group
-	conns    *rpcpool.Set
+	tasks    *wakeup.TaskGroup
+	conns    *rpc.SharedConns
 	loader   *loader
 	inbox    *inbox
 	outbox   *outbox
@@ -63,9 +62,9 @@ type service struct {
 func newService(node *clusterkit.ClusterKit, name string, options Options, typeHash uint64, load loadFunc) *service {
 	s := &service{
 		node: node, host: attach.Of(node), name: name, options: options, typeHash: typeHash,
-		protocol: protocolPrefix + name, tasks: tasks.NewGroup(clusterkit.ErrStopped),
+		protocol: protocolPrefix + name, tasks: wakeup.NewTaskGroup(clusterkit.ErrStopped),
 	}
-	s.conns = rpcpool.New(s.host.Peers(), s.protocol)
+	s.conns = rpc.NewSharedConns(s.host.Peers(), s.protocol)
 	s.loader = &loader{
 		load: load, options: options, counters: &s.counters,
 		logger: s.host.Logger().With("cache", name), workers: newWorkers(), slots: slots{limit: options.MaxLoads},
@@ -223,7 +222,7 @@ func (s *service) ask(ctx context.Context, nodeID string, lane int, req request)
 
 // call sends a request to another node. It fails when that node is gone.
 func (s *service) call(ctx context.Context, nodeID string, lane int, req request) (response, error) {
-	shared, err := s.conns.Get(rpcpool.Key{NodeID: nodeID})
+	shared, err := s.conns.Get(rpc.ConnKey{NodeID: nodeID})
 	if err != nil {
 		return nil, err
 	}

@@ -19,9 +19,8 @@ import (
 
 	"go.opentelemetry.io/otel/trace"
 
-	"github.com/skshohagmiah/clusterkit/internal/auth/certrole"
 	"github.com/skshohagmiah/clusterkit/internal/auth/clientauth"
-	"github.com/skshohagmiah/clusterkit/internal/auth/secret"
+	"github.com/skshohagmiah/clusterkit/internal/auth/credential"
 	"github.com/skshohagmiah/clusterkit/internal/transport/dial"
 	"github.com/skshohagmiah/clusterkit/internal/transport/rawconn"
 	"github.com/skshohagmiah/clusterkit/internal/util/guard"
@@ -130,7 +129,7 @@ func WithCertificates(ca, cert, key, domain string) Option {
 		if (cert == "") != (key == "") {
 			return nil, errors.New("only one of cert and key is set: pass both files or neither")
 		}
-		return clientauth.LoadTLS(ca, cert, key, cmp.Or(domain, certrole.DefaultDomain))
+		return clientauth.LoadTLS(ca, cert, key, cmp.Or(domain, credential.DefaultDomain))
 	}
 	return func(o *options) { o.loadTLS = load }
 }
@@ -320,7 +319,7 @@ func (o *options) prepareTLS() (err error) {
 			return fmt.Errorf("client: WithCertificates: %w", err)
 		}
 	case o.secret != nil:
-		secrets, err := secret.Parse(*o.secret)
+		secrets, err := credential.ParseSecrets(*o.secret)
 		if err == nil {
 			o.tls, err = clientauth.DeriveTLS(secrets, false)
 		}

@@ -5,7 +5,7 @@ import (
 	"io"
 	"time"
 
-	"github.com/skshohagmiah/clusterkit/internal/transport/timelimit"
+	"github.com/skshohagmiah/clusterkit/internal/transport/netutil"
 )
 
 // download is the timeout for a response of unknown size. Each byte received extends its deadline.
@@ -41,7 +41,7 @@ type downloadReader struct {
 func (r *downloadReader) Read(b []byte) (int, error) {
 	n, err := r.source.Read(b)
 	d := r.download
-	d.deadline = d.deadline.Add(timelimit.ForSize(0, n))
+	d.deadline = d.deadline.Add(netutil.TimeoutForSize(0, n))
 	d.timer.Reset(time.Until(d.deadline))
 	return n, err
 }

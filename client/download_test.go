@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"github.com/skshohagmiah/clusterkit/internal/testutil/bubble"
-	"github.com/skshohagmiah/clusterkit/internal/transport/timelimit"
+	"github.com/skshohagmiah/clusterkit/internal/transport/netutil"
 )
 
 // slowReader returns rate bytes per second until no bytes are left or ctx is done.
@@ -38,16 +38,16 @@ func TestDownload_TimesOutBelowMinimumRate(t *testing.T) {
 		rate         int
 		wantComplete bool
 	}{
-		{"fast enough", timelimit.MinBytesPerSecond, true},
-		{"too slow", timelimit.MinBytesPerSecond / 2, false},
+		{"fast enough", netutil.MinBytesPerSecond, true},
+		{"too slow", netutil.MinBytesPerSecond / 2, false},
 		{"silent", 0, false},
 	} {
 		t.Run(tc.name, func(t *testing.T) {
 			bubble.Test(t, func(t *testing.T) {
 				ctx, d, cancel := newDownload(t.Context(), 2*time.Second)
 				defer cancel()
-				r := d.reader(&slowReader{ctx, tc.rate, 100 * timelimit.MinBytesPerSecond})
-				buf := make([]byte, timelimit.MinBytesPerSecond)
+				r := d.reader(&slowReader{ctx, tc.rate, 100 * netutil.MinBytesPerSecond})
+				buf := make([]byte, netutil.MinBytesPerSecond)
 				var n int
 				var err error
 				for err == nil {
@@ -55,8 +55,8 @@ func TestDownload_TimesOutBelowMinimumRate(t *testing.T) {
 					more, err = r.Read(buf)
 					n += more
 				}
-				if tc.wantComplete && (!errors.Is(err, io.EOF) || n != 100*timelimit.MinBytesPerSecond) {
-					t.Errorf("got %v after %d bytes, want EOF after %d", err, n, 100*timelimit.MinBytesPerSecond)
+				if tc.wantComplete && (!errors.Is(err, io.EOF) || n != 100*netutil.MinBytesPerSecond) {
+					t.Errorf("got %v after %d bytes, want EOF after %d", err, n, 100*netutil.MinBytesPerSecond)
 				}
 				if !tc.wantComplete && !errors.Is(err, context.DeadlineExceeded) {
 					t.Errorf("got %v after %d bytes, want a timeout", err, n)

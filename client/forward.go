@@ -16,7 +16,6 @@ import (
 	"github.com/skshohagmiah/clusterkit/internal/transport/keyed"
 	"github.com/skshohagmiah/clusterkit/internal/transport/netutil"
 	"github.com/skshohagmiah/clusterkit/internal/transport/streams"
-	"github.com/skshohagmiah/clusterkit/internal/transport/tunnel"
 )
 
 const (
@@ -98,8 +97,8 @@ func (c *Client) dialNode(ctx context.Context, routes *Routes, node *Node, addr 
 		return c.connect(ctx, routes, node, addr, direct, c.tunnelDialer(routes, node))
 	}
 	conn, err := c.connect(ctx, routes, node, addr, direct, func(ctx context.Context) (net.Conn, error) {
-		path := tunnel.Path + "?service=" + url.QueryEscape(cmp.Or(c.opts.service, keyed.Service))
-		return c.upgradeInTunnel(ctx, routes, node, path, tunnel.Upgrade)
+		path := streams.TunnelPath + "?service=" + url.QueryEscape(cmp.Or(c.opts.service, keyed.Service))
+		return c.upgradeInTunnel(ctx, routes, node, path, streams.TunnelUpgrade)
 	})
 	// A firewall may open the service and hide the API. Without forwarding, the service's address is the only
 	// option, although the client cannot check it.
@@ -289,7 +288,7 @@ func (c *Client) tunnelDialer(routes *Routes, node *Node) dialFunc {
 
 // openTunnel asks the node at a seed address for a tunnel.
 func (c *Client) openTunnel(ctx context.Context, seed string, routes *Routes, node *Node) (conn net.Conn, err error) {
-	endpoint := c.url(seed, tunnel.Path+"?node="+url.QueryEscape(node.ID))
+	endpoint := c.url(seed, streams.TunnelPath+"?node="+url.QueryEscape(node.ID))
 	req, err := http.NewRequestWithContext(ctx, http.MethodGet, endpoint, nil)
 	switch {
 	case err != nil:
@@ -297,7 +296,7 @@ func (c *Client) openTunnel(ctx context.Context, seed string, routes *Routes, no
 		// The client sends its token through any tunnel, so the connection to the seed must protect it.
 		err = deniedError(errPlaintextToken)
 	default:
-		conn, err = c.upgrade(ctx, c.plain, endpoint, tunnel.Upgrade, routes.ClusterID)
+		conn, err = c.upgrade(ctx, c.plain, endpoint, streams.TunnelUpgrade, routes.ClusterID)
 	}
 	if err != nil {
 		return nil, fmt.Errorf("through %s: %w", seed, err)

@@ -12,7 +12,7 @@ import (
 	"net/url"
 	"sync"
 
-	"github.com/skshohagmiah/clusterkit/internal/transport/tunnel"
+	"github.com/skshohagmiah/clusterkit/internal/transport/streams"
 )
 
 // identityCheck is one check that a node responds at its advertised HTTP address.
@@ -121,7 +121,7 @@ func (c *Client) askIdentity(routes *Routes, node *Node) error {
 	ctx, cancel := context.WithTimeout(c.ctx, verifyTimeout)
 	defer cancel()
 	query := url.Values{"cluster": {routes.ClusterID}, "node": {node.ID}}
-	path := tunnel.IdentityPath + "?" + query.Encode()
+	path := streams.IdentityPath + "?" + query.Encode()
 	req, err := http.NewRequestWithContext(ctx, http.MethodGet, c.url(node.HTTP, path), nil)
 	if err != nil {
 		return err
@@ -140,7 +140,7 @@ func (c *Client) askIdentity(routes *Routes, node *Node) error {
 	switch {
 	case body.Match == nil:
 		return fmt.Errorf("%s is not the API of %s: GET %s returned %d",
-			node.HTTP, node.ID, tunnel.IdentityPath, resp.StatusCode)
+			node.HTTP, node.ID, streams.IdentityPath, resp.StatusCode)
 	case !*body.Match:
 		return fmt.Errorf("%s: %w", node.HTTP, errWrongNode)
 	}

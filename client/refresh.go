@@ -14,11 +14,10 @@ import (
 	"time"
 
 	"github.com/skshohagmiah/clusterkit/http/api"
+	"github.com/skshohagmiah/clusterkit/internal/auth/access"
 	"github.com/skshohagmiah/clusterkit/internal/auth/certs"
 	"github.com/skshohagmiah/clusterkit/internal/auth/clientauth"
-	"github.com/skshohagmiah/clusterkit/internal/auth/httpauth"
 	"github.com/skshohagmiah/clusterkit/internal/transport/streams"
-	"github.com/skshohagmiah/clusterkit/internal/transport/tunnel"
 	"github.com/skshohagmiah/clusterkit/internal/util/wakeup"
 	"github.com/skshohagmiah/clusterkit/internal/version"
 )
@@ -265,7 +264,7 @@ func (c *Client) url(addr, path string) string {
 // If the request has streams.ClusterHeader, the nodes of other clusters send no challenge.
 func (c *Client) send(client apiClient, req *http.Request) (*http.Response, error) {
 	if c.opts.token != "" {
-		req.Header.Set(httpauth.HasTokenHeader, "true")
+		req.Header.Set(access.HasTokenHeader, "true")
 	}
 	resp, err := client.Do(req)
 	if err != nil || resp.StatusCode != http.StatusUnauthorized || c.opts.token == "" {
@@ -273,7 +272,7 @@ func (c *Client) send(client apiClient, req *http.Request) (*http.Response, erro
 	}
 	_, _ = io.CopyN(io.Discard, resp.Body, maxErrorBytes) // The retry can then reuse the connection.
 	_ = resp.Body.Close()
-	if resp.Header.Get("WWW-Authenticate") != httpauth.Challenge {
+	if resp.Header.Get("WWW-Authenticate") != access.TokenChallenge {
 		return nil, errForeignChallenge
 	}
 	// The URL says nothing about the path of a tunnel. openTunnel has checked that path.
@@ -354,7 +353,7 @@ func (c *Client) fetch(ctx context.Context, from source, wait time.Duration, onR
 		return err
 	}
 	routes.etag = resp.Header.Get("ETag")
-	routes.canForward = resp.Header.Get(tunnel.SupportHeader) != ""
+	routes.canForward = resp.Header.Get(streams.TunnelSupportHeader) != ""
 	if err := c.publish(routes); err != nil {
 		return err
 	}

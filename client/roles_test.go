@@ -17,8 +17,8 @@ import (
 
 	"github.com/skshohagmiah/clusterkit"
 	"github.com/skshohagmiah/clusterkit/client"
-	"github.com/skshohagmiah/clusterkit/internal/auth/certrole"
 	"github.com/skshohagmiah/clusterkit/internal/auth/clientauth"
+	"github.com/skshohagmiah/clusterkit/internal/auth/credential"
 	"github.com/skshohagmiah/clusterkit/internal/testutil/certstest"
 )
 
@@ -87,7 +87,7 @@ func TestDialStream_AppliesRoles(t *testing.T) {
 func clientTLS(t *testing.T, files certstest.Files, name string) *tls.Config {
 	t.Helper()
 	ca, cert, key := files.Paths(name)
-	config, err := clientauth.LoadTLS(ca, cert, key, certrole.DefaultDomain)
+	config, err := clientauth.LoadTLS(ca, cert, key, credential.DefaultDomain)
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -18,7 +18,7 @@ import (
 	"github.com/skshohagmiah/clusterkit"
 	"github.com/skshohagmiah/clusterkit/client"
 	"github.com/skshohagmiah/clusterkit/internal/auth/authority"
-	"github.com/skshohagmiah/clusterkit/internal/auth/certrole"
+	"github.com/skshohagmiah/clusterkit/internal/auth/credential"
 )
 
 // A real node that requires a client certificate and a token rejects a client with only one of them.
@@ -31,9 +31,9 @@ func TestReady_RequiresCertificateAndToken(t *testing.T) {
 		t.Fatal(err)
 	}
 	files := map[string][]byte{"ca.pem": ca.Cert}
-	for name, role := range map[string]certrole.Role{"node": certrole.Node, "ops": certrole.Client} {
+	for name, role := range map[string]credential.Role{"node": credential.RoleNode, "ops": credential.RoleClient} {
 		pair, err := ca.Issue(authority.Request{
-			Role: role, Domain: certrole.DefaultDomain, ValidFrom: time.Now(), ValidFor: time.Hour,
+			Role: role, Domain: credential.DefaultDomain, ValidFrom: time.Now(), ValidFor: time.Hour,
 		})
 		if err != nil {
 			t.Fatal(err)

@@ -19,7 +19,7 @@ import (
 	"github.com/skshohagmiah/clusterkit"
 	"github.com/skshohagmiah/clusterkit/client"
 	"github.com/skshohagmiah/clusterkit/internal/attach"
-	"github.com/skshohagmiah/clusterkit/internal/auth/secret"
+	"github.com/skshohagmiah/clusterkit/internal/auth/credential"
 	"github.com/skshohagmiah/clusterkit/internal/testutil/simnet"
 )
 
@@ -323,7 +323,7 @@ func (c *Cluster[A]) newProcess(i int, seeds []int) (*process[A], error) {
 
 // operatorToken returns a token that a node with these valid options accepts, or "" if they define none.
 func operatorToken(security clusterkit.Security) string {
-	if secrets, err := secret.Parse(security.Secret); err == nil {
+	if secrets, err := credential.ParseSecrets(security.Secret); err == nil {
 		return secrets[0].Token()
 	}
 	return security.AuthToken

@@ -15,8 +15,8 @@ import (
 	"time"
 
 	"github.com/skshohagmiah/clusterkit/internal/auth/authority"
-	"github.com/skshohagmiah/clusterkit/internal/auth/certrole"
 	"github.com/skshohagmiah/clusterkit/internal/auth/certs"
+	"github.com/skshohagmiah/clusterkit/internal/auth/credential"
 	"github.com/skshohagmiah/clusterkit/internal/topology"
 	"github.com/skshohagmiah/clusterkit/internal/transport/peer"
 )
@@ -47,7 +47,7 @@ func newTestCA(t *testing.T) testCA {
 func (ca testCA) newPort() *peer.Port {
 	ca.t.Helper()
 	nodeCert, err := ca.keyPair.Issue(authority.Request{
-		Role: certrole.Node, Domain: certrole.DefaultDomain, ValidFrom: time.Now(), ValidFor: time.Minute,
+		Role: credential.RoleNode, Domain: credential.DefaultDomain, ValidFrom: time.Now(), ValidFor: time.Minute,
 	})
 	if err != nil {
 		ca.t.Fatal(err)
@@ -55,7 +55,7 @@ func (ca testCA) newPort() *peer.Port {
 	dir := ca.t.TempDir()
 	c := certs.Config{
 		CA: filepath.Join(dir, "ca"), Cert: filepath.Join(dir, "cert"), Key: filepath.Join(dir, "key"),
-		Domain: certrole.DefaultDomain, NodeID: "n", Logger: slog.New(slog.DiscardHandler),
+		Domain: credential.DefaultDomain, NodeID: "n", Logger: slog.New(slog.DiscardHandler),
 	}
 	for name, b := range map[string][]byte{c.CA: ca.keyPair.Cert, c.Cert: nodeCert.Cert, c.Key: nodeCert.Key} {
 		if err := os.WriteFile(name, b, 0o600); err != nil {

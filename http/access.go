@@ -9,7 +9,6 @@ import (
 	"strings"
 
 	"github.com/skshohagmiah/clusterkit/internal/auth/access"
-	"github.com/skshohagmiah/clusterkit/internal/auth/httpauth"
 	"github.com/skshohagmiah/clusterkit/internal/auth/localauth"
 	"github.com/skshohagmiah/clusterkit/internal/util/guard"
 )
@@ -157,7 +156,7 @@ func (a Access) authenticate(r *http.Request, required Permission, public bool) 
 
 	// A client with a token gets the rights of that token or none, unless the node has no tokens to compare it with.
 	sentToken := len(r.Header["Authorization"]) > 0
-	withholdsToken := !sentToken && r.Header.Get(httpauth.HasTokenHeader) != ""
+	withholdsToken := !sentToken && r.Header.Get(access.HasTokenHeader) != ""
 	tokenDecides := (sentToken || withholdsToken) && (a.Authorize != nil || a.Policy.HasRoles())
 
 	var err error

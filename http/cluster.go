@@ -9,12 +9,12 @@ import (
 
 	"github.com/skshohagmiah/clusterkit/http/httpjson"
 	"github.com/skshohagmiah/clusterkit/internal/topology"
-	"github.com/skshohagmiah/clusterkit/internal/transport/tunnel"
+	"github.com/skshohagmiah/clusterkit/internal/transport/streams"
 )
 
 // serveCluster serves GET /cluster, the whole topology. The ETag changes with every committed change.
 func (h *Handler) serveCluster(w http.ResponseWriter, r *http.Request) error {
-	w.Header().Set(tunnel.SupportHeader, "1")
+	w.Header().Set(streams.TunnelSupportHeader, "1")
 	newer, err := h.waitForNewerVersion(w, r)
 	if err != nil {
 		return err

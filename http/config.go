@@ -10,9 +10,9 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 
 	"github.com/skshohagmiah/clusterkit/internal/node/membership"
+	"github.com/skshohagmiah/clusterkit/internal/status/events"
 	"github.com/skshohagmiah/clusterkit/internal/status/failover"
 	"github.com/skshohagmiah/clusterkit/internal/status/health"
-	"github.com/skshohagmiah/clusterkit/internal/status/history"
 	"github.com/skshohagmiah/clusterkit/internal/topology"
 	"github.com/skshohagmiah/clusterkit/raftstore/fsm"
 	"github.com/skshohagmiah/clusterkit/rebalance/load"
@@ -27,7 +27,7 @@ type Node interface {
 	// function that cancels the subscription.
 	Subscribe() (<-chan struct{}, func())
 	// History returns the recent topologies that the node retains.
-	History() *history.History
+	History() *events.History
 	// Failovers returns the recent failovers that the node has witnessed.
 	Failovers() *failover.Recorder
 	// GetPartition returns the partition of a key. It fails if the node has no topology yet.

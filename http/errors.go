@@ -8,7 +8,7 @@ import (
 	"slices"
 	"strconv"
 
-	"github.com/skshohagmiah/clusterkit/internal/auth/httpauth"
+	"github.com/skshohagmiah/clusterkit/internal/auth/access"
 	"github.com/skshohagmiah/clusterkit/raftstore/fsm"
 )
 
@@ -100,7 +100,7 @@ func writeError(w http.ResponseWriter, err error) {
 	case http.StatusServiceUnavailable, http.StatusTooManyRequests:
 		w.Header().Set("Retry-After", "1")
 	case http.StatusUnauthorized:
-		w.Header().Set("WWW-Authenticate", httpauth.Challenge)
+		w.Header().Set("WWW-Authenticate", access.TokenChallenge)
 	}
 	message := err.Error()
 	message = message[:min(len(message), maxMessageBytes)]

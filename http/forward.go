@@ -7,13 +7,12 @@ import (
 	"slices"
 
 	"github.com/skshohagmiah/clusterkit/internal/transport/streams"
-	"github.com/skshohagmiah/clusterkit/internal/transport/tunnel"
 )
 
 // Forwarder connects clients to addresses that they cannot reach. Its methods are called concurrently, and block.
 type Forwarder interface {
 	// DialTunnel opens a tunnel to the HTTP API of a member, which authenticates the client itself.
-	DialTunnel(context.Context, tunnel.Header) (net.Conn, error)
+	DialTunnel(context.Context, streams.TunnelHeader) (net.Conn, error)
 	// DialService connects to a service that this node has registered.
 	DialService(ctx context.Context, name string) (net.Conn, error)
 	// Relay copies data between the connections until either ends, and closes both.
@@ -23,14 +22,14 @@ type Forwarder interface {
 // serveForward serves POST /forward. It connects the client to the HTTP API of a member, or to a service of this
 // node. A request names its destination and never an address, so the node is not an open proxy.
 func (h *Handler) serveForward(w http.ResponseWriter, r *http.Request) error {
-	if err := checkUpgrade(r, tunnel.Upgrade); err != nil {
+	if err := checkUpgrade(r, streams.TunnelUpgrade); err != nil {
 		return err
 	}
 	destination, err := h.dialDestination(w, r)
 	if err != nil {
 		return err
 	}
-	client, err := h.switchProtocols(w, r, tunnel.Upgrade)
+	client, err := h.switchProtocols(w, r, streams.TunnelUpgrade)
 	if client == nil {
 		_ = destination.Close()
 		return err
@@ -47,7 +46,7 @@ func (h *Handler) dialDestination(w http.ResponseWriter, r *http.Request) (net.C
 		return nil, codeMissingParam.errorf("the request has no single destination: set either node or service")
 	}
 	if node != "" {
-		header := tunnel.Header{Target: node, Client: r.RemoteAddr}
+		header := streams.TunnelHeader{Target: node, Client: r.RemoteAddr}
 		if entry, ok := r.Context().Value(http.LocalAddrContextKey).(net.Addr); ok {
 			header.Entry = entry.String()
 		}

@@ -15,9 +15,8 @@ import (
 	"time"
 
 	"github.com/skshohagmiah/clusterkit/internal/auth/access"
-	"github.com/skshohagmiah/clusterkit/internal/auth/httpauth"
 	"github.com/skshohagmiah/clusterkit/internal/topology"
-	"github.com/skshohagmiah/clusterkit/internal/transport/tunnel"
+	"github.com/skshohagmiah/clusterkit/internal/transport/streams"
 	"github.com/skshohagmiah/clusterkit/internal/util/guard"
 )
 
@@ -48,7 +47,7 @@ type Handler struct {
 	// encodeMu serializes the encoding of topologies, and guards responseCache.encoded.
 	encodeMu sync.Mutex
 	// originGuard rejects cross-site requests and DNS rebinding.
-	originGuard *httpauth.Guard
+	originGuard *access.BrowserGuard
 
 	ctx    context.Context // canceled by Close, to end event streams and long polls
 	cancel context.CancelFunc
@@ -67,7 +66,7 @@ func New(c Config) *Handler {
 	h.feed.streams.embeddedSlots = make(chan struct{}, maxStreams)
 	h.polls.embeddedSlots = make(chan struct{}, maxPolls)
 	h.limiters = newRateLimiters()
-	h.originGuard = httpauth.NewGuard(c.Names...)
+	h.originGuard = access.NewBrowserGuard(c.Names...)
 	h.metrics = newMetrics(h)
 	h.Extend(Extension{})
 	return h
@@ -90,7 +89,7 @@ func (h *Handler) readRoutes() []Endpoint {
 		Get("/consensus/leader", PermRead, h.serveConsensusLeader),
 		Get("/consensus/stats", PermRead, h.serveConsensusStats),
 		Get("/join-info", PermNone, h.serveJoinInfo),
-		Get(tunnel.IdentityPath, PermNone, h.serveIdentity, "cluster", "node"),
+		Get(streams.IdentityPath, PermNone, h.serveIdentity, "cluster", "node"),
 		Get("/status", PermRead, h.withTopology(h.serveStatus)).Scanning(),
 		Get("/health", PermNone, h.serveHealth, AnyQuery...),
 		Get("/health/detailed", PermRead, h.serveHealthDetailed).Scanning(),
@@ -147,7 +146,7 @@ func (h *Handler) checkOrigin(r *http.Request, required Permission) error {
 	}
 	err := h.originGuard.Check(r, r.TLS != nil)
 	switch {
-	case errors.Is(err, httpauth.ErrUnknownHost):
+	case errors.Is(err, access.ErrUnknownHost):
 		return codeMisdirected.errorf("%v", err)
 	case err != nil:
 		return codeForbidden.errorf("%v", err)

@@ -19,9 +19,9 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 
 	"github.com/skshohagmiah/clusterkit/internal/node/membership"
+	"github.com/skshohagmiah/clusterkit/internal/status/events"
 	"github.com/skshohagmiah/clusterkit/internal/status/failover"
 	"github.com/skshohagmiah/clusterkit/internal/status/health"
-	"github.com/skshohagmiah/clusterkit/internal/status/history"
 	"github.com/skshohagmiah/clusterkit/internal/testutil/golden"
 	"github.com/skshohagmiah/clusterkit/internal/topology"
 	"github.com/skshohagmiah/clusterkit/raftstore/fsm"
@@ -39,7 +39,7 @@ type fakeNode struct {
 	ready           []Check
 	leader          string // UUID
 	encodings       int    // number of calls of Encoding
-	history         history.History
+	history         events.History
 	failovers       *failover.Recorder
 	historyLimit    int // number of topologies to retain; 0 means 1,000
 	lease           func() Lease
@@ -73,7 +73,7 @@ func (f *fakeNode) CollectStores(chan<- prometheus.Metric) {}
 func (f *fakeNode) IsNodeRequest(*http.Request) bool       { return !f.callerIsNotNode }
 func (f *fakeNode) AcceptStream(c net.Conn)                { _ = c.Close() }
 
-func (f *fakeNode) History() *history.History { return &f.history }
+func (f *fakeNode) History() *events.History { return &f.history }
 
 func (f *fakeNode) Failovers() *failover.Recorder { return f.failovers }
 

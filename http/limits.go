@@ -14,8 +14,8 @@ import (
 	"github.com/skshohagmiah/clusterkit/internal/auth/access"
 	"github.com/skshohagmiah/clusterkit/internal/auth/localauth"
 	"github.com/skshohagmiah/clusterkit/internal/transport/connlimit"
-	"github.com/skshohagmiah/clusterkit/internal/transport/timelimit"
-	"github.com/skshohagmiah/clusterkit/internal/transport/tunnel"
+	"github.com/skshohagmiah/clusterkit/internal/transport/netutil"
+	"github.com/skshohagmiah/clusterkit/internal/transport/streams"
 	"github.com/skshohagmiah/clusterkit/internal/util/wakeup"
 )
 
@@ -92,7 +92,7 @@ func (h *Handler) throttle(r *http.Request, e Endpoint) error {
 		return nil
 	}
 	switch e.Path {
-	case tunnel.IdentityPath, "/cluster":
+	case streams.IdentityPath, "/cluster":
 		// All clients ask together after a crash, and even those with a token do not send it. The response is about as
 		// cheap as a rejection, except for the body of a topology, for which serveCached charges.
 		return nil
@@ -161,7 +161,7 @@ func LimitBody(w http.ResponseWriter, r *http.Request, maxBytes int64) io.ReadCl
 	}
 	size := int(min(r.ContentLength, maxBytes))
 	if s, ok := r.Context().Value(http.ServerContextKey).(*http.Server); ok && s.ReadTimeout > 0 && size > 0 {
-		_ = http.NewResponseController(w).SetReadDeadline(time.Now().Add(timelimit.ForSize(s.ReadTimeout, size)))
+		_ = http.NewResponseController(w).SetReadDeadline(time.Now().Add(netutil.TimeoutForSize(s.ReadTimeout, size)))
 	}
 	return http.MaxBytesReader(w, r.Body, maxBytes)
 }

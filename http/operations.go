@@ -14,7 +14,6 @@ import (
 	"github.com/skshohagmiah/clusterkit/http/api"
 	"github.com/skshohagmiah/clusterkit/internal/topology"
 	"github.com/skshohagmiah/clusterkit/internal/transport/streams"
-	"github.com/skshohagmiah/clusterkit/internal/transport/tunnel"
 	"github.com/skshohagmiah/clusterkit/raftstore/fsm"
 )
 
@@ -45,7 +44,7 @@ func (h *Handler) operationRoutes() []Endpoint {
 		Post("/data", PermOperate, h.putData, "key", "if_version"),
 		Post("/data/delete", PermOperate, OperationEndpoint(h, h.deleteData), "key"),
 		Post(streams.Path, PermData, h.serveStreamUpgrade),
-		Post(tunnel.Path, PermData, h.serveForward, "node", "service"),
+		Post(streams.TunnelPath, PermData, h.serveForward, "node", "service"),
 		Post("/backup/begin", PermImport, h.beginRestore),
 		Post("/backup/store", PermImport, h.withStore(func(s *StoreEndpoints) ServeFunc { return s.Restore })),
 		Post("/backup/store/export", PermExport, h.withStore(func(s *StoreEndpoints) ServeFunc { return s.Export })),

@@ -10,7 +10,7 @@ import (
 
 	"github.com/skshohagmiah/clusterkit/internal/auth/access"
 	"github.com/skshohagmiah/clusterkit/internal/topology"
-	"github.com/skshohagmiah/clusterkit/internal/transport/tunnel"
+	"github.com/skshohagmiah/clusterkit/internal/transport/streams"
 	"github.com/skshohagmiah/clusterkit/raftstore/fsm"
 )
 
@@ -51,7 +51,7 @@ func TestRoles_DataCredentialsCannotOperate(t *testing.T) {
 		}
 	}
 	wantError(t, "forward to a service", post(h, "/forward?service=kv", "", "Authorization", "Bearer writer",
-		"Upgrade", tunnel.Upgrade), http.StatusForbidden, codeDenied)
+		"Upgrade", streams.TunnelUpgrade), http.StatusForbidden, codeDenied)
 	if o.lastCall != "" {
 		t.Errorf("a request reached the operator: %q", o.lastCall)
 	}

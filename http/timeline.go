@@ -11,7 +11,6 @@ import (
 	"time"
 
 	"github.com/skshohagmiah/clusterkit/internal/status/events"
-	"github.com/skshohagmiah/clusterkit/internal/status/history"
 	"github.com/skshohagmiah/clusterkit/internal/topology"
 	public "github.com/skshohagmiah/clusterkit/topology"
 )
@@ -62,9 +61,9 @@ func (h *Handler) serveTimeline(w http.ResponseWriter, r *http.Request) error {
 
 // timelineEntries describes the changes between consecutive versions, which must be ordered newest
 // first. It also returns the time from which the entries are complete, or nil if there are no versions.
-func timelineEntries(versions iter.Seq[history.Entry]) (out []timelineEntry, since *time.Time) {
+func timelineEntries(versions iter.Seq[events.HistoryEntry]) (out []timelineEntry, since *time.Time) {
 	out = []timelineEntry{}
-	var newer history.Entry
+	var newer events.HistoryEntry
 	partitionCount := 0
 	for older := range versions {
 		partitionCount = max(partitionCount, len(older.Topology.Partitions))
@@ -94,7 +93,7 @@ func timelineEntries(versions iter.Seq[history.Entry]) (out []timelineEntry, sin
 }
 
 // newTimelineEntry returns the entry for one event that led to the given version.
-func newTimelineEntry(event public.Event, version history.Entry) timelineEntry {
+func newTimelineEntry(event public.Event, version events.HistoryEntry) timelineEntry {
 	entry := timelineEntry{
 		At: version.ReceivedAt, Version: version.Topology.Version, Why: event.Cause, Severity: event.Effect,
 		subject: event.Subject, verb: event.Action, events: event.Replicas,

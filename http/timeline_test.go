@@ -6,7 +6,7 @@ import (
 	"slices"
 	"testing"
 
-	"github.com/skshohagmiah/clusterkit/internal/status/history"
+	"github.com/skshohagmiah/clusterkit/internal/status/events"
 	"github.com/skshohagmiah/clusterkit/internal/topology"
 	"github.com/skshohagmiah/clusterkit/raftstore/fsm"
 )
@@ -154,7 +154,7 @@ func TestTimeline_CountsNoMoreDamageThanPartitions(t *testing.T) {
 	damaged := *after.Nodes[0]
 	damaged.DamageFound = 32
 	after.Nodes = append([]*topology.Node{&damaged}, before.Nodes[1:]...)
-	entries, _ := timelineEntries(slices.Values([]history.Entry{{Topology: &after}, {Topology: before}}))
+	entries, _ := timelineEntries(slices.Values([]events.HistoryEntry{{Topology: &after}, {Topology: before}}))
 	if want := "16 partitions had damaged data on node-1"; entries[0].What != want {
 		t.Errorf("got %q, want %q", entries[0].What, want)
 	}

@@ -16,8 +16,8 @@ import (
 	asyncclient "github.com/skshohagmiah/clusterkit/examples/async/client"
 	syncclient "github.com/skshohagmiah/clusterkit/examples/sync/client"
 	tableserver "github.com/skshohagmiah/clusterkit/examples/tableserver/client"
-	"github.com/skshohagmiah/clusterkit/internal/auth/certrole"
 	"github.com/skshohagmiah/clusterkit/internal/auth/clientauth"
+	"github.com/skshohagmiah/clusterkit/internal/auth/credential"
 	"github.com/skshohagmiah/clusterkit/internal/lab/check"
 	"github.com/skshohagmiah/clusterkit/internal/lab/cluster"
 	"github.com/skshohagmiah/clusterkit/internal/lab/workload"
@@ -132,7 +132,7 @@ func TestTableServer_MutualTLSCoversStoreAndHealthCheck(t *testing.T) {
 	n.Setenv("TLS_HTTP", "mutual")
 	must(t, n.Start())
 	ca, cert, key := files.Paths("ops")
-	config, err := clientauth.LoadTLS(ca, cert, key, certrole.DefaultDomain)
+	config, err := clientauth.LoadTLS(ca, cert, key, credential.DefaultDomain)
 	must(t, err)
 	health := n.Addr(cluster.HTTP) + "/health"
 	must(t, cluster.Poll(ctx, "the health check", func() error {

@@ -24,7 +24,7 @@ import (
 	"github.com/skshohagmiah/clusterkit/internal/auth/certs"
 	"github.com/skshohagmiah/clusterkit/internal/auth/clientauth"
 	"github.com/skshohagmiah/clusterkit/internal/transport/streams"
-	"github.com/skshohagmiah/clusterkit/internal/util/sanitize"
+	"github.com/skshohagmiah/clusterkit/internal/util/textcheck"
 	"github.com/skshohagmiah/clusterkit/internal/version"
 )
 
@@ -177,7 +177,7 @@ type apiError struct {
 	header http.Header // of the response
 }
 
-func (e *apiError) Error() string { return sanitize.Text(e.Message) }
+func (e *apiError) Error() string { return textcheck.Escape(e.Message) }
 
 // isAPIError reports whether err is an error response from a node, rather than a transport error.
 func isAPIError(err error) bool {

@@ -14,7 +14,7 @@ import (
 	"time"
 
 	"github.com/skshohagmiah/clusterkit/internal/storebackup"
-	"github.com/skshohagmiah/clusterkit/internal/util/sanitize"
+	"github.com/skshohagmiah/clusterkit/internal/util/textcheck"
 )
 
 const storeExportPath = "backup/store/export"
@@ -69,7 +69,7 @@ func (a apiClient) exportPartition(
 			return fmt.Errorf("the export has ended early: %w", cmp.Or(context.Cause(ctx), err))
 		}
 		if line.Error != "" {
-			return errors.New(sanitize.Text(line.Error))
+			return errors.New(textcheck.Escape(line.Error))
 		}
 		if !yield(line.Piece) || line.IsLast {
 			return nil

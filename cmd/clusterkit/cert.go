@@ -10,7 +10,7 @@ import (
 	"time"
 
 	"github.com/skshohagmiah/clusterkit/internal/auth/authority"
-	"github.com/skshohagmiah/clusterkit/internal/auth/certrole"
+	"github.com/skshohagmiah/clusterkit/internal/auth/credential"
 	"github.com/skshohagmiah/clusterkit/internal/topology"
 	"github.com/skshohagmiah/clusterkit/internal/util/fsutil"
 )
@@ -156,7 +156,7 @@ func (f issueFlags) issue(e *env, loadCA func() (authority.Pair, error), name st
 	if err != nil {
 		return err
 	}
-	if err := certrole.ValidateDomain(f.Domain); err != nil {
+	if err := credential.ValidateDomain(f.Domain); err != nil {
 		return fmt.Errorf("--domain %w", err)
 	}
 	ca, err := loadCA()
@@ -201,7 +201,7 @@ func (c *certNodeCmd) Run(e *env) error {
 		}
 		name = c.NodeID[0]
 	}
-	return c.issue(e, c.loadCA, name, authority.Request{Role: certrole.Node, NodeIDs: c.NodeID})
+	return c.issue(e, c.loadCA, name, authority.Request{Role: credential.RoleNode, NodeIDs: c.NodeID})
 }
 
 // certClientCmd issues a client certificate.
@@ -218,7 +218,7 @@ func (c *certClientCmd) Run(e *env) error {
 		return fmt.Errorf("invalid client name %q: it is used as a file name, so use no slash and no leading dot",
 			c.Name)
 	}
-	return c.issue(e, c.loadIssuer, c.Name, authority.Request{Role: certrole.Client, ClientRole: c.Role})
+	return c.issue(e, c.loadIssuer, c.Name, authority.Request{Role: credential.RoleClient, ClientRole: c.Role})
 }
 
 // loadIssuer returns the authority of the first secret, or without a secret the CA in the directory.
@@ -230,7 +230,7 @@ func (c *certClientCmd) loadIssuer() (authority.Pair, error) {
 		return authority.Pair{}, fmt.Errorf("both the secret and the CA in %s could sign: "+
 			"use another --dir, or remove --secret-file and its variables", c.Dir)
 	}
-	if c.Domain != certrole.DefaultDomain {
+	if c.Domain != credential.DefaultDomain {
 		return authority.Pair{}, errors.New("a cluster with a secret has no domain of its own: remove --domain")
 	}
 	secrets, err := c.loadSecrets()

@@ -10,8 +10,8 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/skshohagmiah/clusterkit/internal/auth/certrole"
 	"github.com/skshohagmiah/clusterkit/internal/auth/certs"
+	"github.com/skshohagmiah/clusterkit/internal/auth/credential"
 	"github.com/skshohagmiah/clusterkit/internal/testutil/filemode"
 )
 
@@ -40,7 +40,7 @@ func TestCert_WritesFilesThatNodesAccept(t *testing.T) {
 		_, err := certs.Open(certs.Config{
 			CA: filepath.Join(dir, "ca.pem"), Cert: filepath.Join(dir, id+".pem"),
 			Key:    filepath.Join(dir, id+"-key.pem"),
-			Domain: certrole.DefaultDomain, NodeID: "node-1", Logger: slog.New(slog.DiscardHandler),
+			Domain: credential.DefaultDomain, NodeID: "node-1", Logger: slog.New(slog.DiscardHandler),
 		})
 		if (want == "" && err != nil) || (want != "" && (err == nil || !strings.Contains(err.Error(), want))) {
 			t.Errorf("open certificate %s: got error %v, want %q", id, err, want)
@@ -96,7 +96,7 @@ func TestStatus_UsesMutualTLS(t *testing.T) {
 	}
 	inDir := func(name string) string { return filepath.Join(dir, name) }
 	store, err := certs.Open(certs.Config{
-		CA: inDir("ca.pem"), Cert: inDir("node-1.pem"), Key: inDir("node-1-key.pem"), Domain: certrole.DefaultDomain,
+		CA: inDir("ca.pem"), Cert: inDir("node-1.pem"), Key: inDir("node-1-key.pem"), Domain: credential.DefaultDomain,
 		NodeID: "node-1", Logger: slog.New(slog.DiscardHandler),
 	})
 	if err != nil {

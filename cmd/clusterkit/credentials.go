@@ -9,7 +9,7 @@ import (
 	"strings"
 	"unicode"
 
-	"github.com/skshohagmiah/clusterkit/internal/auth/secret"
+	"github.com/skshohagmiah/clusterkit/internal/auth/credential"
 )
 
 // This file keeps misplaced credentials out of the output, which often ends up in the log of a CI job. Suppose that an
@@ -40,7 +40,7 @@ var (
 func containsSecret(arg string) bool {
 	for _, word := range base64Word.FindAllString(arg, -1) {
 		for ; len(word) >= secretChars; word = word[1:] {
-			if _, err := secret.Parse(word[:secretChars] + "="); err == nil {
+			if _, err := credential.ParseSecrets(word[:secretChars] + "="); err == nil {
 				return true
 			}
 		}

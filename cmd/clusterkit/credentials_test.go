@@ -10,12 +10,12 @@ import (
 
 	"github.com/alecthomas/kong"
 
-	"github.com/skshohagmiah/clusterkit/internal/auth/secret"
+	"github.com/skshohagmiah/clusterkit/internal/auth/credential"
 )
 
 // testSecret returns a secret with both characters that a URL escapes.
 func testSecret() string {
-	return secret.Encode([secret.RandomBytes]byte([]byte("some \xfb\xff\xbf random-looking bytes")))
+	return credential.EncodeSecret([credential.SecretRandomBytes]byte([]byte("some \xfb\xff\xbf random-looking bytes")))
 }
 
 // revealsPartOf reports whether output has twelve consecutive characters of a credential.
@@ -58,7 +58,7 @@ func TestRun_RefusesASecretInEveryCommandAndPosition(t *testing.T) {
 
 func TestRun_HidesMisplacedCredentials(t *testing.T) {
 	t.Parallel()
-	secrets, err := secret.Parse(testSecret())
+	secrets, err := credential.ParseSecrets(testSecret())
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -108,7 +108,8 @@ func TestRun_HidesCredentialsInEveryVariable(t *testing.T) {
 	}
 	_, caFile := saveOutput(t, "keys", "show", "ca", "--secret-file", saveText(t, testSecret()))
 	// These two have too few capitals to look random, as happens by chance.
-	plainSecret := secret.Encode([secret.RandomBytes]byte(bytes.Repeat([]byte("\x69\xb7\x1d"), secret.RandomBytes)))
+	plainBytes := bytes.Repeat([]byte("\x69\xb7\x1d"), credential.SecretRandomBytes)
+	plainSecret := credential.EncodeSecret([credential.SecretRandomBytes]byte(plainBytes))
 	plainKey := strings.Repeat("ghij", 16) + "\n" + strings.Repeat("wxyz", 4)
 	for value, confidential := range map[string]string{
 		testSecret():                         testSecret(),

@@ -16,7 +16,7 @@ import (
 	"time"
 
 	"github.com/skshohagmiah/clusterkit/http/api"
-	"github.com/skshohagmiah/clusterkit/internal/util/sanitize"
+	"github.com/skshohagmiah/clusterkit/internal/util/textcheck"
 )
 
 const (
@@ -170,7 +170,7 @@ func (n *debugNode) fetchMetrics(ctx context.Context) ([]byte, error) {
 	if metrics == "" || len(body) == maxResponseBytes {
 		return nil, n.client.notAPIError(resp.Request.URL, "other metrics")
 	}
-	return []byte(sanitize.Lines(metrics)), nil
+	return []byte(textcheck.EscapeLines(metrics)), nil
 }
 
 // fetchProcess returns the options and the goroutines. The node itself keeps secrets and data out of these, because an
@@ -188,7 +188,7 @@ func (n *debugNode) fetchProcess(ctx context.Context) (options, goroutines []byt
 		return nil, nil, errOtherNode
 	}
 	options, err = formatJSON(process.Options)
-	return options, []byte(sanitize.Lines(process.Goroutines)), err
+	return options, []byte(textcheck.EscapeLines(process.Goroutines)), err
 }
 
 // formatJSON returns what printJSON prints.

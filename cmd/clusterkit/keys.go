@@ -7,7 +7,7 @@ import (
 	"os"
 
 	"github.com/skshohagmiah/clusterkit/internal/auth/authority"
-	"github.com/skshohagmiah/clusterkit/internal/auth/secret"
+	"github.com/skshohagmiah/clusterkit/internal/auth/credential"
 )
 
 // secretFlag gives a command the cluster's secret. It reads the nodes' variables too, so that a command needs no flag
@@ -23,7 +23,7 @@ func (f secretFlag) hasSecret() bool { return f.SecretFile != "" || os.Getenv("C
 const maxSecretFileBytes = 4 << 10
 
 // loadSecrets returns at least one secret. Its errors omit the path, which may be a misplaced secret.
-func (f secretFlag) loadSecrets() ([]secret.Secret, error) {
+func (f secretFlag) loadSecrets() ([]credential.Secret, error) {
 	if !f.hasSecret() {
 		return nil, errors.New("the command needs the cluster's secret: set --secret-file or CLUSTER_SECRET_FILE")
 	}
@@ -35,7 +35,7 @@ func (f secretFlag) loadSecrets() ([]secret.Secret, error) {
 		}
 		source, text = "--secret-file", string(content)
 	}
-	secrets, err := secret.Parse(text)
+	secrets, err := credential.ParseSecrets(text)
 	if err != nil {
 		return nil, fmt.Errorf("%s: %w", source, err)
 	}

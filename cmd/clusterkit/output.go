@@ -14,7 +14,7 @@ import (
 
 	"github.com/mattn/go-isatty"
 
-	"github.com/skshohagmiah/clusterkit/internal/util/sanitize"
+	"github.com/skshohagmiah/clusterkit/internal/util/textcheck"
 )
 
 // columnGap is the number of spaces between the columns of a table.
@@ -35,12 +35,12 @@ func safePrintf(w io.Writer, format string, args ...any) {
 	for i, a := range args {
 		switch a := a.(type) {
 		case error:
-			args[i] = sanitize.Lines(a.Error()) // keep the newlines between joined errors
+			args[i] = textcheck.EscapeLines(a.Error()) // keep the newlines between joined errors
 		case fmt.Stringer:
-			args[i] = sanitize.Text(a.String())
+			args[i] = textcheck.Escape(a.String())
 		default:
 			if v := reflect.ValueOf(a); v.Kind() == reflect.String {
-				args[i] = sanitize.Text(v.String())
+				args[i] = textcheck.Escape(v.String())
 			}
 		}
 	}

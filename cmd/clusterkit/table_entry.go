@@ -12,7 +12,7 @@ import (
 	"strings"
 	"unicode/utf8"
 
-	"github.com/skshohagmiah/clusterkit/internal/util/sanitize"
+	"github.com/skshohagmiah/clusterkit/internal/util/textcheck"
 )
 
 // valueType says what the JSON form of a table's values stands for. It is "" if it is unknown.
@@ -88,9 +88,9 @@ func (e *tableEntry) printValue(out io.Writer, kind valueType) error {
 	case ok && kind == typeBytes && !isText(content):
 		text = hex.Dump(content)
 	case ok:
-		text = sanitize.Lines(string(content))
+		text = textcheck.EscapeLines(string(content))
 	case e.Text != "":
-		text = sanitize.Text(e.Text)
+		text = textcheck.Escape(e.Text)
 	case e.Error != nil:
 		return e.Error
 	default:
@@ -122,7 +122,7 @@ func isText(b []byte) bool {
 
 // quoteIfNeeded returns s as a Go string literal if it would otherwise be invisible, unsafe or ambiguous.
 func quoteIfNeeded(s string) string {
-	if s == "" || s[0] == '"' || s != strings.TrimSpace(s) || s != sanitize.Text(s) {
+	if s == "" || s[0] == '"' || s != strings.TrimSpace(s) || s != textcheck.Escape(s) {
 		return strconv.Quote(s)
 	}
 	return s

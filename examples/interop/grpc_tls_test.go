@@ -16,8 +16,8 @@ import (
 
 	"github.com/skshohagmiah/clusterkit"
 	"github.com/skshohagmiah/clusterkit/clustertest"
-	"github.com/skshohagmiah/clusterkit/internal/auth/certrole"
 	"github.com/skshohagmiah/clusterkit/internal/auth/clientauth"
+	"github.com/skshohagmiah/clusterkit/internal/auth/credential"
 	"github.com/skshohagmiah/clusterkit/internal/testutil/bubble"
 	"github.com/skshohagmiah/clusterkit/internal/testutil/certstest"
 )
@@ -41,7 +41,7 @@ func TestGRPC_ConnectsToServeOverTLSWithItsRole(t *testing.T) {
 			addr := clustertest.Serve(c.Node(node), c.App(node))
 			for role, want := range map[string]codes.Code{"member": codes.OK, "guest": codes.PermissionDenied} {
 				ca, cert, key := files.Paths(files.IssueRole(t, role))
-				config, err := clientauth.LoadTLS(ca, cert, key, certrole.DefaultDomain)
+				config, err := clientauth.LoadTLS(ca, cert, key, credential.DefaultDomain)
 				if err != nil {
 					t.Fatal(err)
 				}

@@ -15,7 +15,7 @@ import (
 	"time"
 
 	"github.com/skshohagmiah/clusterkit/internal/topology"
-	"github.com/skshohagmiah/clusterkit/internal/util/sanitize"
+	"github.com/skshohagmiah/clusterkit/internal/util/textcheck"
 )
 
 const (
@@ -50,7 +50,7 @@ func (s *streak) printableError() string { return PrintableError(s.lastError) }
 // PrintableError returns the beginning of an error's text in the form of ServiceProblem.Error.
 func PrintableError(errorText string) string {
 	shorten := func(text string) string { return text[:min(len(text), topology.MaxProblemErrorBytes)] }
-	return strings.ToValidUTF8(shorten(sanitize.Text(shorten(errorText))), "")
+	return strings.ToValidUTF8(shorten(textcheck.Escape(shorten(errorText))), "")
 }
 
 // NeedsReport reports whether a node should commit its current problems, given those that it committed age ago.

@@ -15,7 +15,7 @@ import (
 
 	"github.com/skshohagmiah/clusterkit/hooks/ownership"
 	"github.com/skshohagmiah/clusterkit/internal/attach"
-	"github.com/skshohagmiah/clusterkit/internal/status/history"
+	"github.com/skshohagmiah/clusterkit/internal/status/events"
 	"github.com/skshohagmiah/clusterkit/internal/topology"
 	"github.com/skshohagmiah/clusterkit/internal/transport/mesh"
 	"github.com/skshohagmiah/clusterkit/internal/util/wakeup"
@@ -33,7 +33,7 @@ type Publisher struct {
 	ClusterChanged *wakeup.Set
 	Logger         *slog.Logger
 	Process        ownership.Process
-	History        *history.History
+	History        *events.History
 	Splitter       *Splitter
 	TableService   attach.Tables // nil without tables
 	// OnPublish is called when lookups use t, before the subscribers of Ownership are woken.

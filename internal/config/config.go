@@ -12,8 +12,8 @@ import (
 	"strings"
 	"time"
 
-	"github.com/skshohagmiah/clusterkit/internal/auth/httpauth"
-	"github.com/skshohagmiah/clusterkit/internal/auth/secret"
+	"github.com/skshohagmiah/clusterkit/internal/auth/access"
+	"github.com/skshohagmiah/clusterkit/internal/auth/credential"
 	"github.com/skshohagmiah/clusterkit/internal/topology"
 	"github.com/skshohagmiah/clusterkit/internal/transport/keyed"
 	"github.com/skshohagmiah/clusterkit/raftstore/lease"
@@ -60,7 +60,7 @@ type Config struct {
 	// Allowed are the parsed AllowedCIDRs.
 	Allowed Allowed
 	// Secrets are the parsed Secret. If there are any, TLS is set and names no files, and GossipKeys come from them.
-	Secrets []secret.Secret
+	Secrets []credential.Secret
 }
 
 // Member is one entry of InitialMembers: a node ID and the host:port of its HTTP API.
@@ -358,7 +358,7 @@ func (c *Config) HostNames() []string {
 func (c *Config) ApplicationOrigins() []string {
 	origins := slices.Clone(c.TrustedOrigins)
 	for _, name := range c.HTTPNames {
-		origins = append(origins, httpauth.HTTPSOrigin(name))
+		origins = append(origins, access.HTTPSOrigin(name))
 	}
 	return origins
 }

@@ -9,9 +9,8 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/skshohagmiah/clusterkit/internal/auth/certrole"
-	"github.com/skshohagmiah/clusterkit/internal/auth/httpauth"
-	"github.com/skshohagmiah/clusterkit/internal/auth/secret"
+	"github.com/skshohagmiah/clusterkit/internal/auth/access"
+	"github.com/skshohagmiah/clusterkit/internal/auth/credential"
 )
 
 const (
@@ -40,7 +39,7 @@ func (c *Config) validateAuth(reject rejectFunc) {
 		}
 	}
 	for i, origin := range c.TrustedOrigins {
-		if err := httpauth.CheckOrigin(origin); err != nil {
+		if err := access.CheckOrigin(origin); err != nil {
 			reject("Security.TrustedOrigins[%d] %q: %v", i, origin, err)
 		}
 	}
@@ -144,7 +143,7 @@ func (c *Config) setSecurity(reject rejectFunc) {
 // setSecret parses Secret, and fills in TLS and GossipKeys.
 func (c *Config) setSecret(reject rejectFunc) {
 	var err error
-	if c.Secrets, err = secret.Parse(c.Secret); err != nil {
+	if c.Secrets, err = credential.ParseSecrets(c.Secret); err != nil {
 		reject("Security.Secret: %w", err)
 	}
 	t := *cmp.Or(c.TLS, &TLS{})
@@ -166,9 +165,9 @@ func (c *Config) setTLS(t TLS, reject rejectFunc) {
 			reject("Security.TLS.%s is required without Security.Secret: use the path of a PEM file", f.name)
 		}
 	}
-	t.Domain = cmp.Or(t.Domain, certrole.DefaultDomain)
+	t.Domain = cmp.Or(t.Domain, credential.DefaultDomain)
 	c.TLS = &t
-	if err := certrole.ValidateDomain(t.Domain); err != nil {
+	if err := credential.ValidateDomain(t.Domain); err != nil {
 		reject("Security.TLS.Domain: %w", err)
 	}
 	switch t.HTTP {

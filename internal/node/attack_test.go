@@ -20,7 +20,7 @@ import (
 
 	"github.com/skshohagmiah/clusterkit"
 	"github.com/skshohagmiah/clusterkit/internal/auth/authority"
-	"github.com/skshohagmiah/clusterkit/internal/auth/certrole"
+	"github.com/skshohagmiah/clusterkit/internal/auth/credential"
 	"github.com/skshohagmiah/clusterkit/internal/config"
 	"github.com/skshohagmiah/clusterkit/internal/topology"
 	"github.com/skshohagmiah/clusterkit/internal/transport/netutil"
@@ -137,8 +137,8 @@ func TestRaft_RequiresNodeCertificate(t *testing.T) {
 	foreign := newPKI(t)
 	for name, credentials := range map[string]*attackerTLS{
 		"without TLS": nil, "without a certificate": {},
-		"with a certificate of another CA": withCertificate(t, foreign.issue(certrole.Node, "node-1")),
-		"with a client's certificate":      withCertificate(t, authority.issue(certrole.Client)),
+		"with a certificate of another CA": withCertificate(t, foreign.issue(credential.RoleNode, "node-1")),
+		"with a client's certificate":      withCertificate(t, authority.issue(credential.RoleClient)),
 	} {
 		for _, node := range nodes {
 			if newAttacker(node, credentials).raftResponds() {
@@ -146,7 +146,7 @@ func TestRaft_RequiresNodeCertificate(t *testing.T) {
 			}
 		}
 	}
-	if !newAttacker(nodes[1], withCertificate(t, authority.issue(certrole.Node))).raftResponds() {
+	if !newAttacker(nodes[1], withCertificate(t, authority.issue(credential.RoleNode))).raftResponds() {
 		t.Error("control failed: a valid node certificate was rejected")
 	}
 }
@@ -213,7 +213,7 @@ func testPeerCannotImpersonateAnotherNode(t *testing.T, c *cluster) {
 	leader := awaitLeader(t, nodes)
 	others := slices.DeleteFunc(slices.Clone(nodes), func(node *Node) bool { return node == leader })
 	victim, impostor := others[0].Record(), others[1].Record()
-	a := newAttacker(leader, withCertificate(t, p.issue(certrole.Node, impostor.ID)))
+	a := newAttacker(leader, withCertificate(t, p.issue(credential.RoleNode, impostor.ID)))
 	ctx, cancel := context.WithTimeout(t.Context(), waitTimeout)
 	defer cancel()
 	linkAccepted := func(claimed topology.Node) bool {
@@ -346,26 +346,29 @@ func testRegisterRejectsForgedNodes(t *testing.T, c *cluster) {
 		n           topology.Node
 		want        string
 	}{
-		{"unknown to gossip", withCertificate(t, ca.issue(certrole.Node)), forgedNode("node-4"), "gossip does not see"},
 		{
-			"second unknown node", withCertificate(t, ca.issue(certrole.Node)), forgedNode("node-5"),
+			"unknown to gossip", withCertificate(t, ca.issue(credential.RoleNode)), forgedNode("node-4"),
 			"gossip does not see",
 		},
 		{
-			"third unknown node", withCertificate(t, ca.issue(certrole.Node)), forgedNode("node-6"),
+			"second unknown node", withCertificate(t, ca.issue(credential.RoleNode)), forgedNode("node-5"),
 			"gossip does not see",
 		},
-		{"NodeID in use", withCertificate(t, ca.issue(certrole.Node)), duplicate, "NodeID node-1 is in use"},
 		{
-			"NodeID not in the certificate", withCertificate(t, ca.issue(certrole.Node, "node-2")),
+			"third unknown node", withCertificate(t, ca.issue(credential.RoleNode)), forgedNode("node-6"),
+			"gossip does not see",
+		},
+		{"NodeID in use", withCertificate(t, ca.issue(credential.RoleNode)), duplicate, "NodeID node-1 is in use"},
+		{
+			"NodeID not in the certificate", withCertificate(t, ca.issue(credential.RoleNode, "node-2")),
 			forgedNode("node-4"), "the certificate is for NodeID",
 		},
-		{"foreign address", withCertificate(t, ca.issue(certrole.Node)), foreignAddrNode, "gossip does not see"},
+		{"foreign address", withCertificate(t, ca.issue(credential.RoleNode)), foreignAddrNode, "gossip does not see"},
 		{
-			"link-local address", withCertificate(t, ca.issue(certrole.Node)), metadataAddrNode,
+			"link-local address", withCertificate(t, ca.issue(credential.RoleNode)), metadataAddrNode,
 			"not a valid node address",
 		},
-		{"TLS handshake failed", withCertificate(t, ca.issue(certrole.Client)), forgedNode("node-4"), "tls"},
+		{"TLS handshake failed", withCertificate(t, ca.issue(credential.RoleClient)), forgedNode("node-4"), "tls"},
 	} {
 		if err := propose(tc.credentials, tc.n); err == nil || !strings.Contains(err.Error(), tc.want) {
 			t.Errorf("%s: %v, want %q", tc.name, err, tc.want)
@@ -391,7 +394,7 @@ func TestRegister_ChecksTheSourceOfAPlaintextCaller(t *testing.T) {
 	run(t, func(t *testing.T, c *cluster) {
 		ca := newPKI(t)
 		c.configure = func(_ int, o *clusterkit.Options) {
-			f := ca.files(ca.issue(certrole.Node))
+			f := ca.files(ca.issue(credential.RoleNode))
 			o.Security = clusterkit.Security{TLS: &clusterkit.TLS{CA: f.CA, Cert: f.Cert, Key: f.Key}, Insecure: true}
 		}
 		leader := c.form(1)[0]
@@ -401,7 +404,7 @@ func TestRegister_ChecksTheSourceOfAPlaintextCaller(t *testing.T) {
 		}}
 		for want, credentials := range map[string]*attackerTLS{
 			"has no certificate":  nil,
-			"gossip does not see": withCertificate(t, ca.issue(certrole.Node)), // the next check
+			"gossip does not see": withCertificate(t, ca.issue(credential.RoleNode)), // the next check
 		} {
 			a := newAttacker(leader, credentials)
 			ctx, cancel := context.WithTimeout(t.Context(), waitTimeout)

@@ -13,8 +13,8 @@ import (
 	"github.com/skshohagmiah/clusterkit/hooks/inflight"
 	ckhttp "github.com/skshohagmiah/clusterkit/http"
 	"github.com/skshohagmiah/clusterkit/http/mount"
-	"github.com/skshohagmiah/clusterkit/internal/auth/certrole"
 	"github.com/skshohagmiah/clusterkit/internal/auth/certs"
+	"github.com/skshohagmiah/clusterkit/internal/auth/credential"
 	"github.com/skshohagmiah/clusterkit/internal/node/listen"
 	"github.com/skshohagmiah/clusterkit/internal/transport/connlimit"
 	"github.com/skshohagmiah/clusterkit/internal/transport/netutil"
@@ -92,7 +92,7 @@ func (n *Node) Mount(application http.Handler, grace inflight.Grace) error {
 // With TLS configured, the request must carry a node certificate.
 func (n *Node) IsNodeRequest(r *http.Request) bool {
 	store := n.ports.Certs()
-	return n.config.TLS == nil || (store != nil && store.RequestHasRole(r, certrole.Node))
+	return n.config.TLS == nil || (store != nil && store.RequestHasRole(r, credential.RoleNode))
 }
 
 // warnIfInsecure logs the addresses that Security.Insecure leaves unprotected.

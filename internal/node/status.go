@@ -5,9 +5,9 @@ import (
 
 	ckhttp "github.com/skshohagmiah/clusterkit/http"
 	"github.com/skshohagmiah/clusterkit/internal/node/membership"
+	"github.com/skshohagmiah/clusterkit/internal/status/events"
 	"github.com/skshohagmiah/clusterkit/internal/status/failover"
 	"github.com/skshohagmiah/clusterkit/internal/status/health"
-	"github.com/skshohagmiah/clusterkit/internal/status/history"
 	"github.com/skshohagmiah/clusterkit/internal/topology"
 	"github.com/skshohagmiah/clusterkit/raftstore/fsm"
 	public "github.com/skshohagmiah/clusterkit/topology"
@@ -134,4 +134,4 @@ func (n *Node) Health() public.Health { return health.Of(n.Topology(), n.Observa
 func (n *Node) Failovers() *failover.Recorder { return n.failovers }
 
 // History returns the recently published topologies.
-func (n *Node) History() *history.History { return &n.history }
+func (n *Node) History() *events.History { return &n.history }

@@ -13,7 +13,7 @@ import (
 
 	"github.com/skshohagmiah/clusterkit"
 	"github.com/skshohagmiah/clusterkit/internal/auth/authority"
-	"github.com/skshohagmiah/clusterkit/internal/auth/certrole"
+	"github.com/skshohagmiah/clusterkit/internal/auth/credential"
 	"github.com/skshohagmiah/clusterkit/internal/config"
 	"github.com/skshohagmiah/clusterkit/internal/topology"
 )
@@ -35,10 +35,10 @@ func newPKI(t *testing.T) *pki {
 }
 
 // issue returns a new certificate and key for the role and the node IDs.
-func (p *pki) issue(role certrole.Role, ids ...string) authority.Pair {
+func (p *pki) issue(role credential.Role, ids ...string) authority.Pair {
 	p.t.Helper()
 	pair, err := p.ca.Issue(authority.Request{
-		Role: role, Domain: certrole.DefaultDomain, NodeIDs: ids, ValidFrom: time.Now(), ValidFor: time.Hour,
+		Role: role, Domain: credential.DefaultDomain, NodeIDs: ids, ValidFrom: time.Now(), ValidFor: time.Hour,
 	})
 	if err != nil {
 		p.t.Fatal(err)
@@ -73,7 +73,7 @@ func startTLSCluster(t *testing.T, n int, mode config.HTTPSecurity) (*pki, []*No
 	var nodes []*Node
 	for i := 1; i <= n; i++ {
 		o := config.Options{NodeID: fmt.Sprintf("node-%d", i), GossipKeys: [][]byte{make([]byte, 32)}}
-		o.TLS = p.files(p.issue(certrole.Node, o.NodeID))
+		o.TLS = p.files(p.issue(credential.RoleNode, o.NodeID))
 		o.TLS.HTTP = mode
 		if i > 1 {
 			o.JoinAddr = nodes[0].HTTPAddr()
@@ -93,7 +93,7 @@ func (c *cluster) formWithTLS(n int, mode config.HTTPSecurity) (*pki, []*Node) {
 	c.t.Helper()
 	p := newPKI(c.t)
 	c.configure = func(_ int, o *clusterkit.Options) {
-		f := p.files(p.issue(certrole.Node, o.NodeID))
+		f := p.files(p.issue(credential.RoleNode, o.NodeID))
 		o.Security = clusterkit.Security{
 			TLS:        &clusterkit.TLS{CA: f.CA, Cert: f.Cert, Key: f.Key, HTTP: clusterkit.HTTPSecurity(mode)},
 			GossipKeys: [][]byte{make([]byte, 32)},
@@ -117,27 +117,32 @@ func TestTLS_JoinRequiresAllCredentials(t *testing.T) {
 		want string
 	}{
 		{"no TLS", config.Options{GossipKeys: gossipKeys}, ""},
-		{"another CA", config.Options{TLS: foreign.files(foreign.issue(certrole.Node)), GossipKeys: gossipKeys}, ""},
+		{
+			"another CA",
+			config.Options{TLS: foreign.files(foreign.issue(credential.RoleNode)), GossipKeys: gossipKeys},
+			"",
+		},
 		{"another CA, trusting ours", config.Options{TLS: func() *config.TLS {
-			f := foreign.files(foreign.issue(certrole.Node))
+			f := foreign.files(foreign.issue(credential.RoleNode))
 			if err := os.WriteFile(f.CA, append(p.ca.Cert, foreign.ca.Cert...), 0o600); err != nil {
 				t.Fatal(err)
 			}
 			return f
 		}(), GossipKeys: gossipKeys}, ""},
 		{
-			"a client's certificate", config.Options{TLS: p.files(p.issue(certrole.Client)), GossipKeys: gossipKeys},
+			"a client's certificate",
+			config.Options{TLS: p.files(p.issue(credential.RoleClient)), GossipKeys: gossipKeys},
 			"not valid for server and client authentication",
 		},
 		{
 			"another node's certificate",
-			config.Options{TLS: p.files(p.issue(certrole.Node, "node-1")), GossipKeys: gossipKeys},
+			config.Options{TLS: p.files(p.issue(credential.RoleNode, "node-1")), GossipKeys: gossipKeys},
 			"for NodeID node-1 and not for node-2",
 		},
-		{"no gossip key", config.Options{TLS: p.files(p.issue(certrole.Node, "node-2"))}, ""},
+		{"no gossip key", config.Options{TLS: p.files(p.issue(credential.RoleNode, "node-2"))}, ""},
 		{
 			"another gossip key", config.Options{
-				TLS: p.files(p.issue(certrole.Node, "node-2")), GossipKeys: [][]byte{[]byte("0123456789abcdef")},
+				TLS: p.files(p.issue(credential.RoleNode, "node-2")), GossipKeys: [][]byte{[]byte("0123456789abcdef")},
 			}, "",
 		},
 	} {

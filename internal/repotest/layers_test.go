@@ -29,7 +29,7 @@ var layers = []layer{
 	}},
 	{name: "test support", rows: []string{
 		"clustertest  replica/statemachine/machinetest  replica/internal/replication/replicationtest",
-		"internal/testutil/...  replica/internal/kv/kvtest  replica/internal/replog/replogtest",
+		"internal/testutil/...  replica/internal/enginetest",
 	}},
 	{name: "programs and optional features", avoids: "internal/node", rows: []string{
 		"cmd/clusterkit/...  adapters/...",
@@ -66,7 +66,7 @@ var layers = []layer{
 		"storage/...  wal  machine/statedir",
 	}},
 	{name: "tables: engine", dir: "replica/internal", pure: true, rows: []string{
-		"engine  diskspace  machine/progress  machine/verdict  scrub/schedule",
+		"engine  machine/progress  machine/verdict  scrub/schedule",
 		"tablestate",
 		"replication",
 		"tablestate/history  tablestate/locks  tablestate/rowcache  " +
@@ -99,19 +99,17 @@ var layers = []layer{
 	{name: "parts of components", rows: []string{
 		"http/httpjson  replica/tablebackup",
 		"hooks/failures  internal/status/health",
-		"hooks/inflight  hooks/revocation  rebalance/load  " +
-			"internal/status/events  internal/status/failover  internal/status/history",
+		"hooks/inflight  hooks/revocation  rebalance/load  internal/status/events  internal/status/failover",
 	}},
 	{name: "support", dir: "internal", rows: []string{
-		"transport/rpcpool",
-		"codec  transport/pool  transport/rpc", // A program without tables and caches does not link rpc.
-		"transport/streams  transport/tunnel  transport/jsonstream",
+		"transport/rpc", // A program without tables and caches does not link it.
+		"codec  transport/pool",
+		"transport/streams",
 		"auth/...",
-		"transport/connlimit  transport/dial  transport/rawconn  transport/timelimit",
+		"transport/connlimit  transport/dial  transport/rawconn",
 		"transport/netutil  transport/keyed  util/fstree",
 		"util/fsutil",
-		"util/guard  util/logfilter  util/resources  util/sanitize  " +
-			"util/switches  util/tasks  util/wakeup",
+		"util/guard  util/resources  util/switches  util/wakeup",
 	}},
 	{name: "decisions", pure: true, rows: []string{
 		"rebalance/placement  rebalance/primaries  replica/lock/internal/queue",

@@ -17,8 +17,8 @@ import (
 
 	"github.com/skshohagmiah/clusterkit"
 	"github.com/skshohagmiah/clusterkit/clustertest"
-	"github.com/skshohagmiah/clusterkit/internal/auth/certrole"
 	"github.com/skshohagmiah/clusterkit/internal/auth/clientauth"
+	"github.com/skshohagmiah/clusterkit/internal/auth/credential"
 	"github.com/skshohagmiah/clusterkit/internal/testutil/bubble"
 	"github.com/skshohagmiah/clusterkit/internal/testutil/certstest"
 )
@@ -200,7 +200,7 @@ func TestHTTP10_OnlyABrokenResponseEndsWithAReset(t *testing.T) {
 					files = issued.TLS(nodeID(0), clusterkit.HTTPPlain)
 					ca, cert, key := issued.Paths("ops")
 					var err error
-					config, err = clientauth.LoadTLS(ca, cert, key, certrole.DefaultDomain)
+					config, err = clientauth.LoadTLS(ca, cert, key, credential.DefaultDomain)
 					must(t, err)
 				}
 				c := newOwnerCluster(t, 1, setup, func(_ int, o *clusterkit.Options) { o.Security.TLS = files })

@@ -11,8 +11,8 @@ import (
 	"time"
 
 	"github.com/skshohagmiah/clusterkit"
-	"github.com/skshohagmiah/clusterkit/internal/auth/certrole"
 	"github.com/skshohagmiah/clusterkit/internal/auth/clientauth"
+	"github.com/skshohagmiah/clusterkit/internal/auth/credential"
 	"github.com/skshohagmiah/clusterkit/internal/testutil/bubble"
 	"github.com/skshohagmiah/clusterkit/internal/testutil/certstest"
 )
@@ -36,7 +36,7 @@ func serveTLS(t *testing.T, server *http.Server) (newTransport func() *http.Tran
 	go func() { _ = c.Node(0).Serve(server, listener) }()
 	t.Cleanup(func() { _ = server.Close() })
 	ca, cert, key := files.Paths(files.IssueRole(t, "reader"))
-	config, err := clientauth.LoadTLS(ca, cert, key, certrole.DefaultDomain)
+	config, err := clientauth.LoadTLS(ca, cert, key, credential.DefaultDomain)
 	if err != nil {
 		t.Fatal(err)
 	}

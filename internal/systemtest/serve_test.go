@@ -12,8 +12,8 @@ import (
 	"testing/synctest"
 
 	"github.com/skshohagmiah/clusterkit"
-	"github.com/skshohagmiah/clusterkit/internal/auth/certrole"
 	"github.com/skshohagmiah/clusterkit/internal/auth/clientauth"
+	"github.com/skshohagmiah/clusterkit/internal/auth/credential"
 	"github.com/skshohagmiah/clusterkit/internal/testutil/bubble"
 	"github.com/skshohagmiah/clusterkit/internal/testutil/certstest"
 	"github.com/skshohagmiah/clusterkit/internal/transport/connlimit"
@@ -104,11 +104,11 @@ func TestServe_FollowsTLSMode(t *testing.T) {
 	t.Parallel()
 	files := certstest.New(t, "node-1")
 	ca, cert, key := files.Paths("node-1")
-	anonymous, err := clientauth.LoadTLS(ca, "", "", certrole.DefaultDomain)
+	anonymous, err := clientauth.LoadTLS(ca, "", "", credential.DefaultDomain)
 	if err != nil {
 		t.Fatal(err)
 	}
-	authenticated, err := clientauth.LoadTLS(ca, cert, key, certrole.DefaultDomain)
+	authenticated, err := clientauth.LoadTLS(ca, cert, key, credential.DefaultDomain)
 	if err != nil {
 		t.Fatal(err)
 	}

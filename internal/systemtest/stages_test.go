@@ -27,11 +27,11 @@ import (
 	"time"
 
 	"github.com/skshohagmiah/clusterkit"
-	"github.com/skshohagmiah/clusterkit/internal/auth/secret"
+	"github.com/skshohagmiah/clusterkit/internal/auth/credential"
 	"github.com/skshohagmiah/clusterkit/internal/testutil/bubble"
 	"github.com/skshohagmiah/clusterkit/internal/testutil/certstest"
 	"github.com/skshohagmiah/clusterkit/internal/transport/connlimit"
-	"github.com/skshohagmiah/clusterkit/internal/transport/tunnel"
+	"github.com/skshohagmiah/clusterkit/internal/transport/streams"
 )
 
 // port is a way into node 0 for a client without credentials.
@@ -318,7 +318,7 @@ func (p port) budget() int { return connlimit.WithinFileLimit(p.conns) * (16 << 
 // except that of a PUT.
 type exposedCluster struct{ ownerCluster }
 
-var exposedSecret = secret.Encode([secret.RandomBytes]byte{})
+var exposedSecret = credential.EncodeSecret([credential.SecretRandomBytes]byte{})
 
 func newExposedCluster(t *testing.T, nodes int) exposedCluster {
 	handler := http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
@@ -343,8 +343,8 @@ func newExposedCluster(t *testing.T, nodes int) exposedCluster {
 	return exposedCluster{c}
 }
 
-func parseExposedSecret() secret.Secret {
-	secrets, err := secret.Parse(exposedSecret)
+func parseExposedSecret() credential.Secret {
+	secrets, err := credential.ParseSecrets(exposedSecret)
 	if err != nil {
 		panic(err)
 	}
@@ -372,7 +372,8 @@ func (c exposedCluster) dial(p port) net.Conn {
 		return exchange("HEAD /mounted HTTP/1.1\r\n", http.StatusOK)
 	case tunnelPort:
 		request := fmt.Sprintf("POST %s?node=%s HTTP/1.1\r\nConnection: Upgrade\r\nUpgrade: %s\r\n"+
-			"Authorization: Bearer %s\r\n", tunnel.Path, nodeID(0), tunnel.Upgrade, parseExposedSecret().Token())
+			"Authorization: Bearer %s\r\n",
+			streams.TunnelPath, nodeID(0), streams.TunnelUpgrade, parseExposedSecret().Token())
 		return struct{ net.Conn }{exchange(request, http.StatusSwitchingProtocols)}
 	}
 	return conn

@@ -16,8 +16,8 @@ import (
 	"github.com/skshohagmiah/clusterkit/internal/outcome"
 	"github.com/skshohagmiah/clusterkit/internal/topology"
 	"github.com/skshohagmiah/clusterkit/internal/transport/mesh"
+	"github.com/skshohagmiah/clusterkit/internal/transport/netutil"
 	"github.com/skshohagmiah/clusterkit/internal/transport/peer"
-	"github.com/skshohagmiah/clusterkit/internal/transport/timelimit"
 	"github.com/skshohagmiah/clusterkit/internal/util/wakeup"
 	"github.com/skshohagmiah/clusterkit/raftstore"
 	"github.com/skshohagmiah/clusterkit/raftstore/fsm"
@@ -60,7 +60,7 @@ func (p *Proposer) Propose(ctx context.Context, cmds ...fsm.Command) (fsm.Result
 // ProposeWithin is like Propose, with the given timeout for the first attempt.
 func (p *Proposer) ProposeWithin(ctx context.Context, first time.Duration, cmds ...fsm.Command) (fsm.Result, error) {
 	entry := fsm.Entry{ID: rand.Text(), Commands: cmds}
-	timeout := timelimit.ForSize(first, payloadBytes(entry))
+	timeout := netutil.TimeoutForSize(first, payloadBytes(entry))
 	var (
 		leaderHint  string // the address from the latest redirect
 		unknownErr  error  // from the latest attempt that may have been committed

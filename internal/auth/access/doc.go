@@ -11,4 +11,6 @@
 //	                                                     └─ WrapConn ────▶ OfConn
 //
 // The decisions are methods of Client. They are pure, and they deny whatever its [Role] does not grant.
+//
+// Before it looks at any credentials, a node refuses the requests that a foreign web page has sent; see [BrowserGuard].
 package access

@@ -19,7 +19,7 @@ import (
 	"time"
 
 	"github.com/skshohagmiah/clusterkit/internal/auth/access"
-	"github.com/skshohagmiah/clusterkit/internal/auth/certrole"
+	"github.com/skshohagmiah/clusterkit/internal/auth/credential"
 )
 
 // clockSkewAllowance backdates a new certificate, so that a host with a slow clock accepts it.
@@ -30,7 +30,7 @@ type Pair struct{ Cert, Key []byte }
 
 // Request describes a certificate to issue.
 type Request struct {
-	Role certrole.Role
+	Role credential.Role
 	// Domain is the suffix of the role names, usually DefaultDomain.
 	Domain string
 	// NodeIDs restricts a node certificate to these nodes. If it is empty, any node may use it.
@@ -77,16 +77,16 @@ func (ca Pair) Issue(r Request) (Pair, error) {
 	template.KeyUsage = x509.KeyUsageDigitalSignature
 	template.ExtKeyUsage = []x509.ExtKeyUsage{x509.ExtKeyUsageClientAuth}
 	template.DNSNames = []string{r.Role.Name(r.Domain)}
-	if r.Role == certrole.Client && r.ClientRole != "" {
+	if r.Role == credential.RoleClient && r.ClientRole != "" {
 		if err := access.ValidateRoleName(r.ClientRole); err != nil {
 			return Pair{}, fmt.Errorf("certs: %w", err)
 		}
-		template.DNSNames = []string{r.ClientRole + "." + certrole.Client.Name(r.Domain)}
+		template.DNSNames = []string{r.ClientRole + "." + credential.RoleClient.Name(r.Domain)}
 	}
-	if r.Role == certrole.Node {
+	if r.Role == credential.RoleNode {
 		template.ExtKeyUsage = append(template.ExtKeyUsage, x509.ExtKeyUsageServerAuth)
 		for _, id := range r.NodeIDs {
-			template.DNSNames = append(template.DNSNames, id+"."+certrole.Node.Name(r.Domain))
+			template.DNSNames = append(template.DNSNames, id+"."+credential.RoleNode.Name(r.Domain))
 		}
 	}
 	for _, host := range r.Hosts {

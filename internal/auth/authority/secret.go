@@ -14,19 +14,18 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/skshohagmiah/clusterkit/internal/auth/certrole"
-	"github.com/skshohagmiah/clusterkit/internal/auth/secret"
+	"github.com/skshohagmiah/clusterkit/internal/auth/credential"
 )
 
-// NewSecret returns a random secret in the form that secret.Parse accepts. It is also a valid gossip key.
+// NewSecret returns a random secret in the form that credential.ParseSecrets accepts. It is also a valid gossip key.
 func NewSecret() string {
-	var random [secret.RandomBytes]byte
+	var random [credential.SecretRandomBytes]byte
 	_, _ = rand.Read(random[:]) // never fails
-	return secret.Encode(random)
+	return credential.EncodeSecret(random)
 }
 
 // FromSecret returns the authority of a secret, to issue client certificates with it.
-func FromSecret(s secret.Secret) (Pair, error) {
+func FromSecret(s credential.Secret) (Pair, error) {
 	derived, err := s.Authority()
 	if err != nil {
 		return Pair{}, err
@@ -36,7 +35,7 @@ func FromSecret(s secret.Secret) (Pair, error) {
 
 var (
 	// localHosts are always permitted, because a node puts its loopback addresses next to its other IP addresses.
-	localHosts = []string{certrole.DefaultDomain, "localhost", "127.0.0.0/8", "::1"}
+	localHosts = []string{credential.DefaultDomain, "localhost", "127.0.0.0/8", "::1"}
 	// privateNetworks are those of RFC 1918, RFC 6598 and RFC 4193. No public site has such an address.
 	privateNetworks = []string{"10.0.0.0/8", "172.16.0.0/12", "192.168.0.0/16", "100.64.0.0/10", "fc00::/7"}
 )
@@ -47,7 +46,7 @@ var (
 // Every node can sign with the authority, so the certificate has name constraints (RFC 5280, 4.2.1.10). It permits
 // only the names of roles, localhost, and hosts. A host is an IP address, a network such as 10.0.0.0/24, or a name with
 // its subdomains. The default for hosts is all private networks. The error names an invalid host.
-func Export(s secret.Secret, hosts []string) ([]byte, error) {
+func Export(s credential.Secret, hosts []string) ([]byte, error) {
 	derived, err := s.Authority()
 	if err != nil {
 		return nil, err
@@ -87,7 +86,7 @@ func permit(ca *x509.Certificate, host string) error {
 		return nil
 	}
 	name := strings.TrimSuffix(strings.ToLower(host), ".")
-	if certrole.ValidateDomain(name) != nil {
+	if credential.ValidateDomain(name) != nil {
 		return fmt.Errorf("host %q is invalid: use a name, an IP address or a network, without a port", host)
 	}
 	ca.PermittedDNSDomains = append(ca.PermittedDNSDomains, name)

@@ -15,13 +15,13 @@ import (
 	"time"
 
 	"github.com/skshohagmiah/clusterkit/internal/auth/authority"
-	"github.com/skshohagmiah/clusterkit/internal/auth/certrole"
+	"github.com/skshohagmiah/clusterkit/internal/auth/credential"
 )
 
 type request = authority.Request
 
 const (
-	nodeRole = certrole.Node
+	nodeRole = credential.RoleNode
 	nodeName = "node.clusterkit"
 )
 
@@ -39,7 +39,7 @@ func newTestCA(t testing.TB) authority.Pair {
 func issue(t testing.TB, ca authority.Pair, r request) authority.Pair {
 	t.Helper()
 	if r.Domain == "" {
-		r.Domain = certrole.DefaultDomain
+		r.Domain = credential.DefaultDomain
 	}
 	if r.ValidFor == 0 {
 		r.ValidFrom = time.Now()
@@ -57,7 +57,7 @@ func writeNodeFiles(t testing.TB, dir string, ca []byte, p authority.Pair) Confi
 	t.Helper()
 	c := Config{
 		CA: filepath.Join(dir, "ca.pem"), Cert: filepath.Join(dir, "cert.pem"), Key: filepath.Join(dir, "key.pem"),
-		Domain: certrole.DefaultDomain, NodeID: "node-1", Logger: slog.New(slog.DiscardHandler),
+		Domain: credential.DefaultDomain, NodeID: "node-1", Logger: slog.New(slog.DiscardHandler),
 	}
 	for name, b := range map[string][]byte{c.CA: ca, c.Cert: p.Cert, c.Key: p.Key} {
 		if err := os.WriteFile(name, b, 0o600); err != nil {
@@ -138,9 +138,9 @@ func TestHandshake_EnforcesRoles(t *testing.T) {
 		c.Certificates = []tls.Certificate{pair}
 		return c
 	}
-	client := presenting(issue(t, ca, request{Role: certrole.Client}))
+	client := presenting(issue(t, ca, request{Role: credential.RoleClient}))
 	wildcard := presenting(issue(t, ca,
-		request{Role: certrole.Client, Domain: "example.com", Hosts: []string{"*.clusterkit"}}))
+		request{Role: credential.RoleClient, Domain: "example.com", Hosts: []string{"*.clusterkit"}}))
 	anonymous := peer.ClientConfig()
 	anonymous.Certificates = nil
 	tls12 := peer.ClientConfig()
@@ -221,7 +221,7 @@ func TestOpen_ExplainsInvalidFiles(t *testing.T) {
 			"expired",
 		},
 		{
-			"client certificate", ca.Cert, issue(t, ca, request{Role: certrole.Client}),
+			"client certificate", ca.Cert, issue(t, ca, request{Role: credential.RoleClient}),
 			"not valid for server and client",
 		},
 		{
@@ -327,11 +327,11 @@ func TestIssue_RejectsInvalidRequests(t *testing.T) {
 	ca := newTestCA(t)
 	for name, r := range map[string]request{
 		"host is a role name": {
-			Role: certrole.Client, Domain: certrole.DefaultDomain, Hosts: []string{"node.clusterkit"},
+			Role: credential.RoleClient, Domain: credential.DefaultDomain, Hosts: []string{"node.clusterkit"},
 			ValidFrom: time.Now(), ValidFor: time.Hour,
 		},
 		"outlives the CA": {
-			Role: nodeRole, Domain: certrole.DefaultDomain, ValidFrom: time.Now(), ValidFor: 48 * time.Hour,
+			Role: nodeRole, Domain: credential.DefaultDomain, ValidFrom: time.Now(), ValidFor: 48 * time.Hour,
 		},
 	} {
 		if _, err := ca.Issue(r); err == nil {
@@ -339,7 +339,7 @@ func TestIssue_RejectsInvalidRequests(t *testing.T) {
 		}
 	}
 	if _, err := issue(t, ca, request{Role: nodeRole}).Issue(request{
-		Role: nodeRole, Domain: certrole.DefaultDomain, ValidFrom: time.Now(), ValidFor: time.Minute,
+		Role: nodeRole, Domain: credential.DefaultDomain, ValidFrom: time.Now(), ValidFor: time.Minute,
 	}); err == nil {
 		t.Error("Issue with a node certificate as the CA succeeded, want an error")
 	}
@@ -371,7 +371,7 @@ func TestDomain_Validation(t *testing.T) {
 		"a..b": false,
 		"-a":   false, "a_b": false, strings.Repeat("a", 64): false, strings.Repeat("a.", 60) + "a": false,
 	} {
-		if err := certrole.ValidateDomain(domain); (err == nil) != ok {
+		if err := credential.ValidateDomain(domain); (err == nil) != ok {
 			t.Errorf("%q: got %v, want valid = %v", domain, err, ok)
 		}
 	}

@@ -10,7 +10,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/skshohagmiah/clusterkit/internal/auth/certrole"
+	"github.com/skshohagmiah/clusterkit/internal/auth/credential"
 )
 
 const (
@@ -32,7 +32,7 @@ func (s *Store) derive() (*credentials, error) {
 	for _, trusted := range s.authorities {
 		creds.roots.AddCert(trusted.Certificate)
 	}
-	now, roleName := time.Now(), certrole.Node.Name(s.config.Domain)
+	now, roleName := time.Now(), credential.RoleNode.Name(s.config.Domain)
 	issue := func(ips []net.IP, names ...string) (tls.Certificate, error) {
 		return s.authorities[0].Issue(&x509.Certificate{
 			Subject:  pkix.Name{CommonName: "ClusterKit node " + s.config.NodeID},

@@ -14,33 +14,32 @@ import (
 	"time"
 
 	"github.com/skshohagmiah/clusterkit/internal/auth/authority"
-	"github.com/skshohagmiah/clusterkit/internal/auth/certrole"
-	"github.com/skshohagmiah/clusterkit/internal/auth/secret"
+	"github.com/skshohagmiah/clusterkit/internal/auth/credential"
 	"github.com/skshohagmiah/clusterkit/internal/testutil/bubble"
 )
 
 // oddNodeID is valid as a NodeID, but not as a host name.
 const oddNodeID = "App_0..a."
 
-func parseSecrets(t *testing.T, texts ...string) []secret.Secret {
+func parseSecrets(t *testing.T, texts ...string) []credential.Secret {
 	t.Helper()
-	secrets, err := secret.Parse(strings.Join(texts, ","))
+	secrets, err := credential.ParseSecrets(strings.Join(texts, ","))
 	if err != nil {
 		t.Fatal(err)
 	}
 	return secrets
 }
 
-func openDerived(t *testing.T, secrets []secret.Secret, hosts ...string) *Store {
+func openDerived(t *testing.T, secrets []credential.Secret, hosts ...string) *Store {
 	t.Helper()
 	return openStore(t, Config{
-		Secrets: secrets, Hosts: hosts, Domain: certrole.DefaultDomain, NodeID: oddNodeID,
+		Secrets: secrets, Hosts: hosts, Domain: credential.DefaultDomain, NodeID: oddNodeID,
 		Logger: slog.New(slog.DiscardHandler),
 	})
 }
 
 // exportedRoots returns what a client trusts if it has the output of "clusterkit keys show ca".
-func exportedRoots(t *testing.T, s secret.Secret, hosts ...string) *x509.CertPool {
+func exportedRoots(t *testing.T, s credential.Secret, hosts ...string) *x509.CertPool {
 	t.Helper()
 	exported, err := authority.Export(s, hosts)
 	if err != nil {
@@ -133,7 +132,7 @@ func TestDerived_ToleratesSkewAndNeverExpires(t *testing.T) {
 // A connection between nodes outlives the certificates of its handshake. That of a client does not.
 func TestDerived_ExpiryEndsOnlyTheConnectionsOfClients(t *testing.T) {
 	t.Parallel()
-	for role, wantOpen := range map[certrole.Role]bool{certrole.Node: true, certrole.Client: false} {
+	for role, wantOpen := range map[credential.Role]bool{credential.RoleNode: true, credential.RoleClient: false} {
 		bubble.Test(t, func(t *testing.T) {
 			secrets := parseSecrets(t, authority.NewSecret())
 			store := openDerived(t, secrets)
@@ -153,7 +152,7 @@ func TestDerived_ExpiryEndsOnlyTheConnectionsOfClients(t *testing.T) {
 			}
 			var server sync.WaitGroup
 			server.Go(func() { _, _ = io.Copy(io.Discard, accepted) })
-			client := tls.Client(clientEnd, ClientConfig(certrole.DefaultDomain, store.current().roots, cert))
+			client := tls.Client(clientEnd, ClientConfig(credential.DefaultDomain, store.current().roots, cert))
 			if _, err := client.Write([]byte("before")); err != nil {
 				t.Fatal(err)
 			}

@@ -13,7 +13,7 @@ import (
 	"time"
 
 	"github.com/skshohagmiah/clusterkit/internal/auth/authority"
-	"github.com/skshohagmiah/clusterkit/internal/auth/certrole"
+	"github.com/skshohagmiah/clusterkit/internal/auth/credential"
 	"github.com/skshohagmiah/clusterkit/internal/testutil/bubble"
 )
 
@@ -57,7 +57,7 @@ func TestRun_WarnsBeforeExpiry(t *testing.T) {
 		}
 		renew := func(lifetime time.Duration) {
 			p, err := ca.Issue(request{
-				Role: nodeRole, Domain: certrole.DefaultDomain, ValidFrom: time.Now(), ValidFor: lifetime,
+				Role: nodeRole, Domain: credential.DefaultDomain, ValidFrom: time.Now(), ValidFor: lifetime,
 			})
 			if err != nil {
 				t.Fatal(err)
@@ -75,7 +75,7 @@ func TestRun_WarnsBeforeExpiry(t *testing.T) {
 		var log logBuffer
 		s, err := Open(Config{
 			CA: pathOf("ca.pem"), Cert: pathOf("node.pem"), Key: pathOf("key.pem"),
-			Domain: certrole.DefaultDomain, NodeID: "n",
+			Domain: credential.DefaultDomain, NodeID: "n",
 			Logger: slog.New(slog.NewTextHandler(&log, nil)),
 		})
 		if err != nil {

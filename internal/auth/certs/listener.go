@@ -12,7 +12,7 @@ import (
 	"time"
 
 	"github.com/skshohagmiah/clusterkit/internal/auth/access"
-	"github.com/skshohagmiah/clusterkit/internal/auth/certrole"
+	"github.com/skshohagmiah/clusterkit/internal/auth/credential"
 	"github.com/skshohagmiah/clusterkit/internal/transport/connlimit"
 	"github.com/skshohagmiah/clusterkit/internal/transport/netutil"
 )
@@ -110,7 +110,7 @@ func (c *serverConn) Read(b []byte) (int, error) {
 			return 0, err
 		}
 		if state := secure.ConnectionState(); len(state.VerifiedChains) > 0 {
-			id, _ := certrole.Identify(state.PeerCertificates[0], c.store.config.Domain)
+			id, _ := credential.Identify(state.PeerCertificates[0], c.store.config.Domain)
 			if id.Role == access.NodeRole || id.Role == access.OperatorRole {
 				connlimit.Of(c.Conn).MarkAuthenticated()
 			}
@@ -186,10 +186,10 @@ func ConnectionState(r *http.Request) *tls.ConnectionState {
 }
 
 // RequestHasRole reports whether the client that sent r presented a certificate with the given role.
-func (s *Store) RequestHasRole(r *http.Request, role certrole.Role) bool {
+func (s *Store) RequestHasRole(r *http.Request, role credential.Role) bool {
 	state := ConnectionState(r)
 	return state != nil && len(state.PeerCertificates) > 0 &&
-		certrole.Has(state.PeerCertificates[0], role, s.config.Domain)
+		credential.HasRole(state.PeerCertificates[0], role, s.config.Domain)
 }
 
 // Identify returns the identity in the certificate of the client that sent r, or false if it presented none.
@@ -199,5 +199,5 @@ func Identify(r *http.Request, domain string) (access.Identity, bool) {
 	if state == nil || len(state.VerifiedChains) == 0 {
 		return access.Identity{}, false
 	}
-	return certrole.Identify(state.PeerCertificates[0], domain)
+	return credential.Identify(state.PeerCertificates[0], domain)
 }

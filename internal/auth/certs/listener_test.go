@@ -15,7 +15,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/skshohagmiah/clusterkit/internal/auth/certrole"
+	"github.com/skshohagmiah/clusterkit/internal/auth/credential"
 	"github.com/skshohagmiah/clusterkit/internal/transport/connlimit"
 )
 
@@ -38,7 +38,7 @@ func TestListener_ExemptsOnlyNodesFromConnectionLimit(t *testing.T) {
 	var writers sync.WaitGroup
 	defer writers.Wait()
 
-	for role, wantLimited := range map[certrole.Role]bool{certrole.Client: true, certrole.Node: false} {
+	for role, wantLimited := range map[credential.Role]bool{credential.RoleClient: true, credential.RoleNode: false} {
 		pair := issue(t, ca, request{Role: role})
 		cert, err := tls.X509KeyPair(pair.Cert, pair.Key)
 		must(err)
@@ -79,7 +79,7 @@ func TestListener_DoesNotChargeAnOrdinaryChain(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		config := ClientConfig(certrole.DefaultDomain, store.current().roots,
+		config := ClientConfig(credential.DefaultDomain, store.current().roots,
 			tls.Certificate{Certificate: chain, PrivateKey: key})
 		config.CurvePreferences = []tls.CurveID{tls.X25519MLKEM768, tls.X25519}
 		var client sync.WaitGroup
@@ -113,7 +113,7 @@ func issueRSAChain(t *testing.T, key *rsa.PrivateKey, length int) (root []byte, 
 			CRLDistributionPoints: []string{"http://pki.example.com/revoked.crl"},
 		}
 		if !template.IsCA {
-			template.DNSNames = []string{certrole.Client.Name(certrole.DefaultDomain)}
+			template.DNSNames = []string{credential.RoleClient.Name(credential.DefaultDomain)}
 		}
 		if parent == nil {
 			parent = template

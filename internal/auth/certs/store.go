@@ -14,8 +14,7 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/skshohagmiah/clusterkit/internal/auth/certrole"
-	"github.com/skshohagmiah/clusterkit/internal/auth/secret"
+	"github.com/skshohagmiah/clusterkit/internal/auth/credential"
 	"github.com/skshohagmiah/clusterkit/internal/transport/connlimit"
 )
 
@@ -31,7 +30,7 @@ const (
 // Config says where the certificates of a node come from: either from Secrets, or from the files CA, Cert and Key.
 type Config struct {
 	// Secrets are the cluster's secrets. The first issues the node's certificates, and all are trusted.
-	Secrets []secret.Secret
+	Secrets []credential.Secret
 	// Hosts are the names and IP addresses under which HTTP clients verify a certificate from Secrets.
 	Hosts []string
 	// CA is the PEM file with the trusted CA certificates.
@@ -51,7 +50,7 @@ type Config struct {
 // It is safe for concurrent use.
 type Store struct {
 	config      Config
-	authorities []secret.Authority // those of config.Secrets
+	authorities []credential.Authority // those of config.Secrets
 	loaded      atomic.Pointer[credentials]
 
 	mu        sync.Mutex // serializes reloads and guards the fields below
@@ -222,11 +221,11 @@ func (s *Store) validate(creds *credentials) error {
 			}
 		}
 	}
-	if !certrole.Has(leaf, certrole.Node, s.config.Domain) {
+	if !credential.HasRole(leaf, credential.RoleNode, s.config.Domain) {
 		return fmt.Errorf("not a node certificate: it has the names %q and not %s: "+
-			"create one with `clusterkit cert node`", leaf.DNSNames, certrole.Node.Name(s.config.Domain))
+			"create one with `clusterkit cert node`", leaf.DNSNames, credential.RoleNode.Name(s.config.Domain))
 	}
-	if ids := certrole.NodeIDs(leaf, s.config.Domain); len(ids) > 0 && !slices.Contains(ids, s.config.NodeID) {
+	if ids := credential.NodeIDs(leaf, s.config.Domain); len(ids) > 0 && !slices.Contains(ids, s.config.NodeID) {
 		return fmt.Errorf("it is for NodeID %s and not for %s: create one with `clusterkit cert node %s`",
 			strings.Join(ids, ", "), s.config.NodeID, s.config.NodeID)
 	}
@@ -235,7 +234,7 @@ func (s *Store) validate(creds *credentials) error {
 
 // NodeIDs returns the NodeIDs that cert is restricted to. An empty result means any node.
 func (s *Store) NodeIDs(cert *x509.Certificate) []string {
-	return certrole.NodeIDs(cert, s.config.Domain)
+	return credential.NodeIDs(cert, s.config.Domain)
 }
 
 // ClientConfig returns the TLS configuration for dialing another node. It presents this node's
@@ -247,7 +246,7 @@ func (s *Store) ClientConfig() *tls.Config {
 
 // ServerConfig returns the TLS configuration for the cluster port. It accepts only node certificates.
 func (s *Store) ServerConfig() *tls.Config {
-	return s.serverConfig(tls.RequireAndVerifyClientCert, requireRole(s.config.Domain, certrole.Node), "http/1.1")
+	return s.serverConfig(tls.RequireAndVerifyClientCert, requireRole(s.config.Domain, credential.RoleNode), "http/1.1")
 }
 
 // HTTPServerConfig returns the TLS configuration for the HTTP API. It accepts a certificate with any role.
@@ -257,10 +256,10 @@ func (s *Store) HTTPServerConfig(mutual bool, protocols ...string) *tls.Config {
 		if len(cs.PeerCertificates) == 0 {
 			return nil // crypto/tls has checked whether that is allowed.
 		}
-		if _, ok := certrole.Identify(cs.PeerCertificates[0], s.config.Domain); ok {
+		if _, ok := credential.Identify(cs.PeerCertificates[0], s.config.Domain); ok {
 			return nil
 		}
-		return requireRole(s.config.Domain, certrole.Client)(cs)
+		return requireRole(s.config.Domain, credential.RoleClient)(cs)
 	}
 	if mutual {
 		return s.serverConfig(tls.RequireAndVerifyClientCert, verifyRole, protocols...)
@@ -301,13 +300,13 @@ func (s *Store) serverConfig(
 }
 
 // requireRole returns a VerifyConnection function that rejects a peer without the role.
-func requireRole(domain string, role certrole.Role) func(tls.ConnectionState) error {
+func requireRole(domain string, role credential.Role) func(tls.ConnectionState) error {
 	return func(cs tls.ConnectionState) error {
 		if len(cs.PeerCertificates) == 0 {
 			return errors.New("certs: the peer presented no certificate")
 		}
 		leaf := cs.PeerCertificates[0]
-		if certrole.Has(leaf, role, domain) {
+		if credential.HasRole(leaf, role, domain) {
 			return nil
 		}
 		return fmt.Errorf("certs: the certificate for %q does not have the %s role in %s", leaf.DNSNames, role, domain)
@@ -319,6 +318,6 @@ func requireRole(domain string, role certrole.Role) func(tls.ConnectionState) er
 func ClientConfig(domain string, roots *x509.CertPool, certificates ...tls.Certificate) *tls.Config {
 	return &tls.Config{
 		MinVersion: tls.VersionTLS13, Certificates: certificates, RootCAs: roots,
-		ServerName: certrole.Node.Name(domain), VerifyConnection: requireRole(domain, certrole.Node),
+		ServerName: credential.RoleNode.Name(domain), VerifyConnection: requireRole(domain, credential.RoleNode),
 	}
 }

@@ -8,7 +8,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/skshohagmiah/clusterkit/internal/auth/certrole"
+	"github.com/skshohagmiah/clusterkit/internal/auth/credential"
 	"github.com/skshohagmiah/clusterkit/internal/transport/netutil"
 )
 
@@ -63,7 +63,7 @@ func (s *Store) Watch(conn *tls.Conn, raw net.Conn) net.Conn {
 // watchTrust checks the peer's certificate periodically until the connection is closed.
 func (c *tlsConn) watchTrust(store *Store) {
 	peer := c.ConnectionState().PeerCertificates[0]
-	if store.isDerived() && certrole.Has(peer, certrole.Node, store.config.Domain) {
+	if store.isDerived() && credential.HasRole(peer, credential.RoleNode, store.config.Domain) {
 		return // That node renews its certificate, and the trusted secrets change only with a restart.
 	}
 	// The last successful verification holds until the roots change or validUntil passes.

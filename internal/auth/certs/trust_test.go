@@ -9,7 +9,7 @@ import (
 	"time"
 
 	"github.com/skshohagmiah/clusterkit/internal/auth/authority"
-	"github.com/skshohagmiah/clusterkit/internal/auth/certrole"
+	"github.com/skshohagmiah/clusterkit/internal/auth/credential"
 	"github.com/skshohagmiah/clusterkit/internal/testutil/bubble"
 )
 
@@ -24,7 +24,7 @@ func TestListener_ClosesConnectionWhenCAIsRemoved(t *testing.T) {
 	}
 	l := store.Listener(raw, false, true)
 	defer func() { _ = l.Close() }()
-	pair := issue(t, old, request{Role: certrole.Client})
+	pair := issue(t, old, request{Role: credential.RoleClient})
 	clientCert, err := tls.X509KeyPair(pair.Cert, pair.Key)
 	if err != nil {
 		t.Fatal(err)
@@ -94,7 +94,7 @@ func TestTrustedUntil_ReturnsEarliestExpiry(t *testing.T) {
 			t.Fatal(err)
 		}
 		pair, err := ca.Issue(request{
-			Role: nodeRole, Domain: certrole.DefaultDomain, ValidFrom: start, ValidFor: tc.certLifetime,
+			Role: nodeRole, Domain: credential.DefaultDomain, ValidFrom: start, ValidFor: tc.certLifetime,
 		})
 		if err != nil {
 			t.Fatal(err)
@@ -127,12 +127,12 @@ func TestListener_GrantsNoAccessAfterExpiry(t *testing.T) {
 		store := openStore(t, writeNodeFiles(t, t.TempDir(), ca.Cert, issue(t, ca, request{Role: nodeRole})))
 		const lifetime = 61 * time.Second
 		expiry := time.Now().Add(lifetime)
-		pair := issue(t, ca, request{Role: certrole.Client, ValidFrom: time.Now(), ValidFor: lifetime})
+		pair := issue(t, ca, request{Role: credential.RoleClient, ValidFrom: time.Now(), ValidFor: lifetime})
 		cert, err := tls.X509KeyPair(pair.Cert, pair.Key)
 		if err != nil {
 			t.Fatal(err)
 		}
-		config := ClientConfig(certrole.DefaultDomain, store.current().roots, cert)
+		config := ClientConfig(credential.DefaultDomain, store.current().roots, cert)
 		config.ClientSessionCache = tls.NewLRUClientSessionCache(1)
 		serverEnd, clientEnd := net.Pipe()
 		conn, err := store.Listener(pipeListener{conn: serverEnd}, false, true).Accept()

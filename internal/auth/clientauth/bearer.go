@@ -8,7 +8,7 @@ import (
 	"net/url"
 	"strings"
 
-	"github.com/skshohagmiah/clusterkit/internal/auth/httpauth"
+	"github.com/skshohagmiah/clusterkit/internal/auth/access"
 )
 
 // maxChallengeBytes limits how much of a response with status 401 is read.
@@ -23,7 +23,7 @@ var ErrPlaintext = errors.New("the node requires the token, but plain HTTP would
 func DoWithToken(client *http.Client, req *http.Request, token string, allowPlaintext bool) (*http.Response, error) {
 	if token != "" {
 		req = req.Clone(req.Context())
-		req.Header.Set(httpauth.HasTokenHeader, "true")
+		req.Header.Set(access.HasTokenHeader, "true")
 	}
 	resp, err := client.Do(req) //#nosec G704 -- the caller chooses the node
 	if err != nil || resp.StatusCode != http.StatusUnauthorized || token == "" {

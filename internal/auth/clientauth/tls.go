@@ -6,16 +6,15 @@ import (
 	"crypto/x509/pkix"
 	"fmt"
 
-	"github.com/skshohagmiah/clusterkit/internal/auth/certrole"
 	"github.com/skshohagmiah/clusterkit/internal/auth/certs"
-	"github.com/skshohagmiah/clusterkit/internal/auth/secret"
+	"github.com/skshohagmiah/clusterkit/internal/auth/credential"
 )
 
 // LoadTLS returns the TLS configuration for a client outside the cluster. The client trusts the CAs
 // in the PEM file ca, and accepts a server at any address if its certificate has the node role.
 // cert and key name the PEM files of the client certificate. Both are empty if the client has none.
 func LoadTLS(ca, cert, key, domain string) (*tls.Config, error) {
-	if err := certrole.ValidateDomain(domain); err != nil {
+	if err := credential.ValidateDomain(domain); err != nil {
 		return nil, fmt.Errorf("certs: domain %w", err)
 	}
 	roots, err := certs.LoadCAPool(ca)
@@ -38,12 +37,12 @@ func LoadTLS(ca, cert, key, domain string) (*tls.Config, error) {
 // reuse, and one list of secrets works throughout a rotation.
 //
 // The client is an operator, unless hasToken is set. It then has the rights of its token.
-func DeriveTLS(secrets []secret.Secret, hasToken bool) (*tls.Config, error) {
-	role := certrole.Operator
+func DeriveTLS(secrets []credential.Secret, hasToken bool) (*tls.Config, error) {
+	role := credential.RoleOperator
 	if hasToken {
-		role = certrole.Client
+		role = credential.RoleClient
 	}
-	c := certs.ClientConfig(certrole.DefaultDomain, x509.NewCertPool())
+	c := certs.ClientConfig(credential.DefaultDomain, x509.NewCertPool())
 	for _, s := range secrets {
 		authority, err := s.Authority()
 		if err != nil {
@@ -52,7 +51,7 @@ func DeriveTLS(secrets []secret.Secret, hasToken bool) (*tls.Config, error) {
 		// The key never leaves the memory that holds the secret, so an expiry would protect nothing.
 		cert, err := authority.Issue(&x509.Certificate{
 			Subject:   pkix.Name{CommonName: "ClusterKit " + string(role)},
-			DNSNames:  []string{role.Name(certrole.DefaultDomain)},
+			DNSNames:  []string{role.Name(credential.DefaultDomain)},
 			NotBefore: authority.Certificate.NotBefore, NotAfter: authority.Certificate.NotAfter,
 			KeyUsage: x509.KeyUsageDigitalSignature, ExtKeyUsage: []x509.ExtKeyUsage{x509.ExtKeyUsageClientAuth},
 		})

@@ -15,10 +15,9 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/skshohagmiah/clusterkit/internal/auth/certrole"
 	"github.com/skshohagmiah/clusterkit/internal/auth/certs"
 	"github.com/skshohagmiah/clusterkit/internal/auth/clientauth"
-	"github.com/skshohagmiah/clusterkit/internal/auth/secret"
+	"github.com/skshohagmiah/clusterkit/internal/auth/credential"
 	"github.com/skshohagmiah/clusterkit/internal/lab/cluster"
 )
 
@@ -71,9 +70,9 @@ func (c *credentials) unrelated() *credentials {
 	return newAuthority(c.t)
 }
 
-func parseSecrets(t *testing.T, text string) []secret.Secret {
+func parseSecrets(t *testing.T, text string) []credential.Secret {
 	t.Helper()
-	secrets, err := secret.Parse(text)
+	secrets, err := credential.ParseSecrets(text)
 	must(t, err)
 	return secrets
 }
@@ -119,7 +118,7 @@ func (c *credentials) configure(n *cluster.Node) {
 
 // nodeStore returns the certificates that the node with the given ID has.
 func (c *credentials) nodeStore(id string) *certs.Store {
-	config := certs.Config{Domain: certrole.DefaultDomain, NodeID: id, Logger: slog.New(slog.DiscardHandler)}
+	config := certs.Config{Domain: credential.DefaultDomain, NodeID: id, Logger: slog.New(slog.DiscardHandler)}
 	if c.secret != "" {
 		config.Secrets = parseSecrets(c.t, c.secret)
 	} else {

@@ -16,7 +16,7 @@ import (
 	"testing"
 
 	"github.com/skshohagmiah/clusterkit/client"
-	"github.com/skshohagmiah/clusterkit/internal/auth/httpauth"
+	"github.com/skshohagmiah/clusterkit/internal/auth/access"
 	"github.com/skshohagmiah/clusterkit/internal/lab/cluster"
 	"github.com/skshohagmiah/clusterkit/internal/lab/cluster/network"
 )
@@ -35,7 +35,7 @@ func TestJoin_DoesNotSendTokenToImpostor(t *testing.T) {
 }
 
 func testJoinDoesNotSendTokenToImpostor(t *testing.T, s *testCluster) {
-	fake := s.startImpostor(s.attackerHost(), httpauth.Challenge, s.unrelated().nodeListener())
+	fake := s.startImpostor(s.attackerHost(), access.TokenChallenge, s.unrelated().nodeListener())
 	first, joiner := s.nodes[0], s.nodes[1]
 	joiner.Setenv("JOIN_ADDR", fake.addr)
 	must(t, joiner.Start())
@@ -75,7 +75,7 @@ func testClientsSendNothingToImpostor(t *testing.T, c *credentials) {
 		c.unrelated().nodeListener(),
 		func(l net.Listener) net.Listener { return tls.NewListener(l, asClient) },
 	} {
-		fake := s.startImpostor(s.attackerHost(), httpauth.Challenge, listen)
+		fake := s.startImpostor(s.attackerHost(), access.TokenChallenge, listen)
 		for _, flags := range cliFlags {
 			for _, addr := range []string{fake.addr, "http://" + fake.addr} {
 				if _, err := runCLI(t, append([]string{"status", "--addr", addr}, flags...)...); err == nil {
@@ -86,7 +86,7 @@ func testClientsSendNothingToImpostor(t *testing.T, c *credentials) {
 		fake.awaitVisit()
 		fake.checkLearnedNothing()
 		for _, options := range goOptions {
-			fake := s.startImpostor(s.attackerHost(), httpauth.Challenge, listen)
+			fake := s.startImpostor(s.attackerHost(), access.TokenChallenge, listen)
 			s.dialTable([]string{fake.addr}, options...)
 			fake.awaitVisit()
 			fake.awaitVisit()
@@ -104,7 +104,7 @@ func testClientsSendNothingToImpostor(t *testing.T, c *credentials) {
 	}
 
 	// An impostor does notice a token, if the user allows the CLI to send it in the clear.
-	fake := s.startImpostor(s.attackerHost(), httpauth.Challenge, c.unrelated().nodeListener())
+	fake := s.startImpostor(s.attackerHost(), access.TokenChallenge, c.unrelated().nodeListener())
 	if _, err := runCLI(t, "status", "--addr", fake.addr, token, "--token-in-clear"); err == nil ||
 		!strings.Contains(fake.received(), c.token) {
 		t.Errorf("control: %v, and the impostor has received %q; want an error and the token", err, fake.received())
@@ -129,7 +129,7 @@ func testSuccessorGetsNoToken(t *testing.T, c *credentials) {
 		}
 	}
 	writeEverywhere()
-	challenge, listen := httpauth.Challenge, c.unrelated().nodeListener()
+	challenge, listen := access.TokenChallenge, c.unrelated().nodeListener()
 	must(t, crashed.Kill())
 	if c.secret == "" {
 		challenge = `Bearer realm="another program"`

@@ -16,7 +16,7 @@ import (
 	"testing"
 
 	"github.com/skshohagmiah/clusterkit/gossip"
-	"github.com/skshohagmiah/clusterkit/internal/auth/secret"
+	"github.com/skshohagmiah/clusterkit/internal/auth/credential"
 	"github.com/skshohagmiah/clusterkit/internal/lab/cluster"
 	"github.com/skshohagmiah/clusterkit/internal/topology"
 	"github.com/skshohagmiah/clusterkit/internal/transport/peer"
@@ -53,7 +53,7 @@ func testGossipKeyDoesNotChangeMembers(t *testing.T, c *credentials) {
 		}
 	}
 	if c.secret != "" { // That gossip key has enough bytes for a secret.
-		key := secret.Encode([secret.RandomBytes]byte(c.gossipKey))
+		key := credential.EncodeSecret([credential.SecretRandomBytes]byte(c.gossipKey))
 		s.checkAccess("the gossip key as a secret", fromSecret(t, key), false)
 	}
 	s.checkServing()

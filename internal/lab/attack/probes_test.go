@@ -15,7 +15,6 @@ import (
 	"github.com/skshohagmiah/clusterkit/internal/lab/cluster"
 	"github.com/skshohagmiah/clusterkit/internal/lab/cluster/network"
 	"github.com/skshohagmiah/clusterkit/internal/transport/streams"
-	"github.com/skshohagmiah/clusterkit/internal/transport/tunnel"
 )
 
 // A client whose connection the API refuses gets the status of /health and /ready, and nothing else. It has the token
@@ -161,7 +160,7 @@ func (c rawClient) checkProbesOpenNothing() {
 		for _, method := range []string{"POST ", "PUT ", "DELETE ", "TRACE ", "CONNECT "} {
 			statusOf[rawRequest(method+path, c.asOperator())] = http.StatusMethodNotAllowed
 		}
-		for _, protocol := range []string{"h2c", "websocket", streams.Upgrade, tunnel.Upgrade} {
+		for _, protocol := range []string{"h2c", "websocket", streams.Upgrade, streams.TunnelUpgrade} {
 			upgrade := []string{"Connection: Upgrade", "Upgrade: " + protocol, c.asOperator()}
 			statusOf[rawRequest("GET "+path, upgrade...)] = http.StatusOK
 			statusOf[rawRequest("POST "+path, upgrade...)] = http.StatusMethodNotAllowed

@@ -23,7 +23,7 @@ import (
 	"time"
 
 	"github.com/skshohagmiah/clusterkit/client"
-	"github.com/skshohagmiah/clusterkit/internal/auth/secret"
+	"github.com/skshohagmiah/clusterkit/internal/auth/credential"
 	"github.com/skshohagmiah/clusterkit/internal/lab/cluster"
 	"github.com/skshohagmiah/clusterkit/replica"
 )
@@ -45,7 +45,7 @@ func TestPrintedCredentials_DoNotMakeANode(t *testing.T) {
 	tokenBytes, err := hex.DecodeString(c.token)
 	must(t, err)
 	s.checkGossipRefuses(tokenBytes)
-	fromToken := fromSecret(t, secret.Encode([secret.RandomBytes]byte(tokenBytes)))
+	fromToken := fromSecret(t, credential.EncodeSecret([credential.SecretRandomBytes]byte(tokenBytes)))
 	s.checkAccess("the token as a secret", fromToken, false)
 
 	s.checkJoinFails("AUTH_TOKEN="+c.token, "INSECURE=true")

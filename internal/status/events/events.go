@@ -1,5 +1,6 @@
 // Package events turns two topologies into the events that lie between them. The hooks, the timeline, the log and
-// "clusterkit watch" all use [Between], so they agree on what has happened.
+// "clusterkit watch" all use [Between], so they agree on what has happened. A [History] keeps the recent
+// topologies, so that a node can also report past events.
 //
 // Suppose that node-3, the primary of partition-5, crashes. The topologies before and after the failover yield:
 //

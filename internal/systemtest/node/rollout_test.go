@@ -13,7 +13,7 @@ import (
 	"time"
 
 	"github.com/skshohagmiah/clusterkit"
-	"github.com/skshohagmiah/clusterkit/internal/auth/certrole"
+	"github.com/skshohagmiah/clusterkit/internal/auth/credential"
 	"github.com/skshohagmiah/clusterkit/internal/topology"
 	"github.com/skshohagmiah/clusterkit/internal/util/wakeup"
 )
@@ -63,7 +63,7 @@ func testRollingRestartRotatesCertificates(t *testing.T, c *cluster) {
 		rollingRestart(t, c, step.what, func(o *clusterkit.Options) {
 			o.Security.TLS, o.Security.Insecure, o.Security.GossipKeys = nil, step.insecure, nil
 			if p := step.issuer; p != nil {
-				o.Security.TLS = p.files(p.issue(certrole.Node, o.NodeID))
+				o.Security.TLS = p.files(p.issue(credential.RoleNode, o.NodeID))
 				o.Security.GossipKeys = [][]byte{gossipKey(1)}
 				if err := os.WriteFile(o.Security.TLS.CA, step.trusted, 0o600); err != nil {
 					t.Fatal(err)

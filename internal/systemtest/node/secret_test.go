@@ -15,8 +15,8 @@ import (
 	"github.com/skshohagmiah/clusterkit/hooks/inflight"
 	"github.com/skshohagmiah/clusterkit/internal/auth/authority"
 	"github.com/skshohagmiah/clusterkit/internal/auth/clientauth"
+	"github.com/skshohagmiah/clusterkit/internal/auth/credential"
 	"github.com/skshohagmiah/clusterkit/internal/auth/localauth"
-	"github.com/skshohagmiah/clusterkit/internal/auth/secret"
 )
 
 func withSecret(secrets ...string) change {
@@ -112,7 +112,7 @@ func TestSecret_NodeWithoutOneIsToldToSetIt(t *testing.T) {
 // Each cell has the statuses of the API and of a mounted handler. The probes tell the details only if the first is 200.
 func TestProbes_TellARefusedClientOnlyTheStatus(t *testing.T) {
 	text := authority.NewSecret()
-	secrets, err := secret.Parse(text)
+	secrets, err := credential.ParseSecrets(text)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -243,7 +243,7 @@ func TestSecret_TokenInDataDirOpensNothing(t *testing.T) {
 		if canAuthenticateLocally() {
 			t.Error("the local handshake succeeds with a secret")
 		}
-		secrets, _ := secret.Parse(text)
+		secrets, _ := credential.ParseSecrets(text)
 		config, err := clientauth.DeriveTLS(secrets, true)
 		if err != nil {
 			t.Fatal(err)

@@ -13,7 +13,7 @@ import (
 
 	"github.com/skshohagmiah/clusterkit"
 	"github.com/skshohagmiah/clusterkit/internal/auth/authority"
-	"github.com/skshohagmiah/clusterkit/internal/auth/certrole"
+	"github.com/skshohagmiah/clusterkit/internal/auth/credential"
 	"github.com/skshohagmiah/clusterkit/internal/topology"
 	"github.com/skshohagmiah/clusterkit/raftstore/fsm"
 )
@@ -35,10 +35,10 @@ func newPKI(t *testing.T) *pki {
 }
 
 // issue returns a new certificate and key for the role and the node IDs.
-func (p *pki) issue(role certrole.Role, ids ...string) authority.Pair {
+func (p *pki) issue(role credential.Role, ids ...string) authority.Pair {
 	p.t.Helper()
 	pair, err := p.ca.Issue(authority.Request{
-		Role: role, Domain: certrole.DefaultDomain, NodeIDs: ids, ValidFrom: time.Now(), ValidFor: time.Hour,
+		Role: role, Domain: credential.DefaultDomain, NodeIDs: ids, ValidFrom: time.Now(), ValidFor: time.Hour,
 	})
 	if err != nil {
 		p.t.Fatal(err)
@@ -68,14 +68,15 @@ func (p *pki) files(pair authority.Pair) *clusterkit.TLS {
 // secure gives a node its own certificate and the common gossip key.
 func (p *pki) secure(o *clusterkit.Options) {
 	o.Security = clusterkit.Security{
-		TLS: p.files(p.issue(certrole.Node, o.NodeID)), GossipKeys: [][]byte{make([]byte, 32)},
+		TLS: p.files(p.issue(credential.RoleNode, o.NodeID)), GossipKeys: [][]byte{make([]byte, 32)},
 	}
 }
 
 // client returns an HTTPS client on the network. It presents pair unless pair is nil.
 func (p *pki) client(network clusterkit.Network, pair *authority.Pair) *http.Client {
 	p.t.Helper()
-	tlsConfig := &tls.Config{RootCAs: x509.NewCertPool(), ServerName: certrole.Node.Name(certrole.DefaultDomain)}
+	serverName := credential.RoleNode.Name(credential.DefaultDomain)
+	tlsConfig := &tls.Config{RootCAs: x509.NewCertPool(), ServerName: serverName}
 	tlsConfig.RootCAs.AppendCertsFromPEM(p.ca.Cert)
 	if pair != nil {
 		certificate, err := tls.X509KeyPair(pair.Cert, pair.Key)
@@ -114,7 +115,7 @@ func testTLSClusterServesAndFailsOver(t *testing.T, c *cluster) {
 		t.Fatal(err)
 	}
 	url := "https://" + httpAddr(2) + "/cluster"
-	clientCert := issuer.issue(certrole.Client)
+	clientCert := issuer.issue(credential.RoleClient)
 	resp, err := issuer.client(c.Network(2), &clientCert).Get(url)
 	if err != nil {
 		t.Fatalf("a client with a certificate: %v", err)

@@ -10,7 +10,7 @@ import (
 
 	"github.com/skshohagmiah/clusterkit"
 	"github.com/skshohagmiah/clusterkit/internal/auth/authority"
-	"github.com/skshohagmiah/clusterkit/internal/auth/certrole"
+	"github.com/skshohagmiah/clusterkit/internal/auth/credential"
 )
 
 // Files is a directory that holds a CA certificate (ca.pem) and the certificates and keys that the CA
@@ -32,10 +32,12 @@ func New(t *testing.T, nodes ...string) Files {
 	f := Files{dir: t.TempDir(), ca: ca}
 	f.write(t, "ca.pem", ca.Cert)
 	for _, id := range nodes {
-		f.issue(t, id, authority.Request{Role: certrole.Node, Domain: certrole.DefaultDomain, NodeIDs: []string{id}})
+		f.issue(t, id, authority.Request{
+			Role: credential.RoleNode, Domain: credential.DefaultDomain, NodeIDs: []string{id},
+		})
 	}
-	f.issue(t, "ops", authority.Request{Role: certrole.Client, Domain: certrole.DefaultDomain})
-	f.issue(t, "elsewhere", authority.Request{Role: certrole.Node, Domain: "elsewhere"})
+	f.issue(t, "ops", authority.Request{Role: credential.RoleClient, Domain: credential.DefaultDomain})
+	f.issue(t, "elsewhere", authority.Request{Role: credential.RoleNode, Domain: "elsewhere"})
 	return f
 }
 
@@ -43,7 +45,7 @@ func New(t *testing.T, nodes ...string) Files {
 func (f Files) IssueRole(t *testing.T, role string) string {
 	t.Helper()
 	name := role + "-" + rand.Text()
-	f.issue(t, name, authority.Request{Role: certrole.Client, Domain: certrole.DefaultDomain, ClientRole: role})
+	f.issue(t, name, authority.Request{Role: credential.RoleClient, Domain: credential.DefaultDomain, ClientRole: role})
 	return name
 }
 

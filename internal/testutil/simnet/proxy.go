@@ -7,7 +7,7 @@ import (
 	"strconv"
 	"sync"
 
-	"github.com/skshohagmiah/clusterkit/internal/transport/tunnel"
+	"github.com/skshohagmiah/clusterkit/internal/transport/netutil"
 )
 
 // Proxy publishes a port of its host, as a load balancer or Docker's userland proxy does. It terminates
@@ -88,7 +88,7 @@ func (p *Proxy) relayStream(ctx context.Context, front net.Conn, backend string)
 		_ = front.Close()
 		return
 	}
-	tunnel.Relay(ctx, front, back)
+	netutil.Relay(ctx, front, back)
 }
 
 func relayPackets(packets net.PacketConn, backend net.Addr) {

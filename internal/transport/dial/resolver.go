@@ -12,7 +12,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/skshohagmiah/clusterkit/internal/util/tasks"
+	"github.com/skshohagmiah/clusterkit/internal/util/wakeup"
 )
 
 const (
@@ -37,7 +37,7 @@ func SystemLookup(ctx context.Context, host string) ([]netip.Addr, error) {
 // It is safe for concurrent use.
 type Resolver struct {
 	lookup  Lookup
-	lookups *tasks.Group
+	lookups *wakeup.TaskGroup
 
 	mu      sync.Mutex
 	cache   map[string][]netip.Addr // the result of the last successful lookup, by host
@@ -55,7 +55,7 @@ type pendingLookup struct {
 // NewResolver returns a resolver with an empty cache that resolves hosts with lookup.
 func NewResolver(lookup Lookup) *Resolver {
 	return &Resolver{
-		lookup: lookup, lookups: tasks.NewGroup(net.ErrClosed),
+		lookup: lookup, lookups: wakeup.NewTaskGroup(net.ErrClosed),
 		cache: make(map[string][]netip.Addr), pending: make(map[string]*pendingLookup),
 	}
 }

@@ -13,11 +13,10 @@ import (
 	"github.com/skshohagmiah/clusterkit/internal/auth/localauth"
 	"github.com/skshohagmiah/clusterkit/internal/config"
 	"github.com/skshohagmiah/clusterkit/internal/topology"
+	"github.com/skshohagmiah/clusterkit/internal/transport/netutil"
 	"github.com/skshohagmiah/clusterkit/internal/transport/peer"
 	"github.com/skshohagmiah/clusterkit/internal/transport/pool"
 	"github.com/skshohagmiah/clusterkit/internal/transport/streams"
-	"github.com/skshohagmiah/clusterkit/internal/transport/tunnel"
-	"github.com/skshohagmiah/clusterkit/internal/util/tasks"
 	"github.com/skshohagmiah/clusterkit/internal/util/wakeup"
 )
 
@@ -36,14 +35,14 @@ type Connections struct {
 	// Services has Options.Services, and the address that Run has published. The map is immutable.
 	Services atomic.Pointer[map[string]string]
 
-	PeerStreams   streams.Mux      // application streams from other nodes
-	ClientStreams streams.Mux      // application streams from programs outside the cluster
-	Tunnels       *tunnel.Listener // the connections that other nodes forward to the HTTP API
+	PeerStreams   streams.Mux             // application streams from other nodes
+	ClientStreams streams.Mux             // application streams from programs outside the cluster
+	Tunnels       *streams.TunnelListener // the connections that other nodes forward to the HTTP API
 
 	Pool       *pool.Pool
 	Callers    *pool.Callers
 	heartbeats net.Listener
-	tasks      *tasks.Group
+	tasks      *wakeup.TaskGroup
 }
 
 // DialFunc connects to an address in Options.Services.
@@ -56,7 +55,7 @@ func NewConnections(
 ) *Connections {
 	c := &Connections{
 		lifetime: lifetime, config: config, dialService: dialService, ownership: manager, peers: peers,
-		Tunnels: tunnel.NewListener(), tasks: tasks.NewGroup(ownership.ErrStopped),
+		Tunnels: streams.NewTunnelListener(), tasks: wakeup.NewTaskGroup(ownership.ErrStopped),
 	}
 	c.Services.Store(&config.Services)
 	c.heartbeats, _ = c.PeerStreams.Listen(pool.HeartbeatProtocol) // A new Mux has no other listener.
@@ -190,20 +189,20 @@ func validateProtocol(name string) error {
 }
 
 // DialTunnel opens a tunnel to the HTTP API of the member header.Target. It dials only that member's cluster port.
-func (c *Connections) DialTunnel(ctx context.Context, header tunnel.Header) (net.Conn, error) {
+func (c *Connections) DialTunnel(ctx context.Context, header streams.TunnelHeader) (net.Conn, error) {
 	peers := c.peers()
 	target := c.ownership.Topology().Node(header.Target)
 	if peers == nil || target == nil {
 		return nil, fmt.Errorf("%s does not know that node", c.config.NodeID)
 	}
-	ctx, cancel := context.WithTimeout(ctx, tunnel.HandshakeTimeout)
+	ctx, cancel := context.WithTimeout(ctx, streams.TunnelHandshakeTimeout)
 	defer cancel()
 	c.Pool.Watch(target.ID)
 	conn, err := peers.connect(ctx, peer.Tunnel, target)
 	if err != nil {
 		return nil, err
 	}
-	if err := tunnel.Open(ctx, conn, header); err != nil {
+	if err := streams.OpenTunnel(ctx, conn, header); err != nil {
 		return nil, fmt.Errorf("tunnel to %s: %w", conn.RemoteAddr(), err)
 	}
 	return conn, nil
@@ -215,14 +214,14 @@ func (c *Connections) DialService(ctx context.Context, name string) (net.Conn, e
 	if !ok {
 		return nil, fmt.Errorf("%s has not registered that service", c.config.NodeID)
 	}
-	ctx, cancel := context.WithTimeout(ctx, tunnel.HandshakeTimeout)
+	ctx, cancel := context.WithTimeout(ctx, streams.TunnelHandshakeTimeout)
 	defer cancel()
 	return c.dialService(ctx, addr)
 }
 
 // Relay copies data between a client and its destination, until either disconnects or the node terminates.
 func (c *Connections) Relay(client, destination net.Conn) {
-	tunnel.Relay(c.lifetime, client, destination)
+	netutil.Relay(c.lifetime, client, destination)
 }
 
 // AcceptTunnels passes the tunnels that other nodes open to the HTTP server, until the cluster port closes.
@@ -235,7 +234,7 @@ func (c *Connections) AcceptTunnels(ctx context.Context, source net.Listener) er
 			return nil // The port reports why it has closed.
 		}
 		handshakes.Go(func() {
-			header, err := tunnel.ReadHeader(ctx, conn, c.config.NodeID)
+			header, err := streams.ReadTunnelHeader(ctx, conn, c.config.NodeID)
 			if err != nil {
 				return // The forwarding node reports the failure to the client.
 			}

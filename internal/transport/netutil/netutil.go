@@ -1,4 +1,6 @@
-// Package netutil wraps and unwraps network connections, and sets socket options on them.
+// Package netutil has the operations on a network connection that our protocols share. It wraps and unwraps a
+// connection, sets its socket options, limits the time of a handshake or a transfer, and exchanges JSON messages.
+//
 // A wrapper exposes the connection that it wraps through a NetConn method, as tls.Conn does.
 package netutil
 
@@ -8,6 +10,7 @@ import (
 	"iter"
 	"net"
 	"net/netip"
+	"sync"
 	"time"
 )
 
@@ -142,4 +145,21 @@ func ReadShortString(r io.Reader) (string, error) {
 	b := make([]byte, n[0])
 	_, err := io.ReadFull(r, b)
 	return string(b), err
+}
+
+// Relay copies data between two connections until either ends or ctx is done. It then closes both.
+func Relay(ctx context.Context, a, b net.Conn) {
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	var copies sync.WaitGroup
+	defer copies.Wait()
+	for _, ends := range [][2]net.Conn{{a, b}, {b, a}} {
+		copies.Go(func() {
+			defer cancel()
+			_, _ = io.Copy(ends[0], ends[1]) // The other side sees the failure as a closed connection.
+		})
+	}
+	<-ctx.Done()
+	_ = a.Close()
+	_ = b.Close()
 }

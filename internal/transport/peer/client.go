@@ -11,7 +11,7 @@ import (
 
 	"github.com/skshohagmiah/clusterkit/internal/status/failover"
 	"github.com/skshohagmiah/clusterkit/internal/topology"
-	"github.com/skshohagmiah/clusterkit/internal/transport/timelimit"
+	"github.com/skshohagmiah/clusterkit/internal/transport/netutil"
 	"github.com/skshohagmiah/clusterkit/internal/version"
 	"github.com/skshohagmiah/clusterkit/raftstore/fsm"
 	"github.com/skshohagmiah/clusterkit/rebalance/load"
@@ -110,7 +110,7 @@ func (c *Client) call(ctx context.Context, addr, method string, argument, result
 	}
 	if _, ok := ctx.Deadline(); !ok {
 		var cancel context.CancelFunc
-		ctx, cancel = context.WithTimeout(ctx, timelimit.ForSize(callTimeout, len(body)))
+		ctx, cancel = context.WithTimeout(ctx, netutil.TimeoutForSize(callTimeout, len(body)))
 		defer cancel()
 	}
 	node := c.retain(addr)

@@ -8,7 +8,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/skshohagmiah/clusterkit/internal/transport/jsonstream"
+	"github.com/skshohagmiah/clusterkit/internal/transport/netutil"
 )
 
 const (
@@ -32,7 +32,7 @@ type callee struct {
 // A goroutine reads it even while it is idle. Suppose that the leader crashes between two proposals. The goroutine
 // discards the connection, so the second one fails to dial, and is known not to have run.
 type callConn struct {
-	messages  *jsonstream.Stream
+	messages  *netutil.JSONStream
 	idleTimer *time.Timer
 	reader    sync.WaitGroup
 	responses chan callResponse // closed after err is set
@@ -76,7 +76,10 @@ func (c *Client) acquire(ctx context.Context, node *callee) (*callConn, error) {
 		<-node.calls
 		return nil, err
 	}
-	conn := &callConn{messages: jsonstream.Open(c.port.ctx, dialed, callLimits), responses: make(chan callResponse, 1)}
+	conn := &callConn{
+		messages:  netutil.OpenJSONStream(c.port.ctx, dialed, callLimits),
+		responses: make(chan callResponse, 1),
+	}
 	c.retain(node.addr)
 	conn.reader.Go(func() {
 		defer c.release(node)

@@ -17,8 +17,8 @@ import (
 	"time"
 
 	"github.com/skshohagmiah/clusterkit/internal/auth/authority"
-	"github.com/skshohagmiah/clusterkit/internal/auth/certrole"
 	"github.com/skshohagmiah/clusterkit/internal/auth/certs"
+	"github.com/skshohagmiah/clusterkit/internal/auth/credential"
 )
 
 type tcpNetwork struct{}
@@ -44,7 +44,7 @@ func newCertStoreIn(t *testing.T, dir string) (*certs.Store, authority.Pair) {
 		t.Fatal(err)
 	}
 	nodeCert, err := ca.Issue(authority.Request{
-		Role: certrole.Node, Domain: certrole.DefaultDomain, NodeIDs: []string{"node-1"},
+		Role: credential.RoleNode, Domain: credential.DefaultDomain, NodeIDs: []string{"node-1"},
 		ValidFrom: time.Now(), ValidFor: time.Minute,
 	})
 	if err != nil {
@@ -52,7 +52,7 @@ func newCertStoreIn(t *testing.T, dir string) (*certs.Store, authority.Pair) {
 	}
 	c := certs.Config{
 		CA: filepath.Join(dir, "ca.pem"), Cert: filepath.Join(dir, "cert.pem"), Key: filepath.Join(dir, "key.pem"),
-		Domain: certrole.DefaultDomain, NodeID: "node-1", Logger: slog.New(slog.DiscardHandler),
+		Domain: credential.DefaultDomain, NodeID: "node-1", Logger: slog.New(slog.DiscardHandler),
 	}
 	for name, b := range map[string][]byte{c.CA: ca.Cert, c.Cert: nodeCert.Cert, c.Key: nodeCert.Key} {
 		if err := os.WriteFile(name, b, 0o600); err != nil {

@@ -8,12 +8,12 @@ import (
 
 	"github.com/skshohagmiah/clusterkit/internal/status/failover"
 	"github.com/skshohagmiah/clusterkit/internal/topology"
-	"github.com/skshohagmiah/clusterkit/internal/transport/jsonstream"
+	"github.com/skshohagmiah/clusterkit/internal/transport/netutil"
 	"github.com/skshohagmiah/clusterkit/raftstore/fsm"
 	"github.com/skshohagmiah/clusterkit/rebalance/load"
 )
 
-// An RPC is one request and one response on a stream of the kind Calls, which package jsonstream frames:
+// An RPC is one request and one response on a stream of the kind Calls, which a netutil.JSONStream frames:
 //
 //	→ {"method":"wait","argument":70}
 //	← {}
@@ -33,7 +33,7 @@ const (
 // callLimits limits a request or response. Other nodes propose single commands or a limited number of
 // acknowledgements, never rebalancing plans. The largest proposal holds one value of the replicated metadata in
 // base64, which takes 4 bytes for every 3. The additional 256 KiB leave room for the rest of the entry.
-var callLimits = jsonstream.Limits{ReceiveBytes: topology.MaxDataValue/3*4 + 256<<10}
+var callLimits = netutil.JSONLimits{ReceiveBytes: topology.MaxDataValue/3*4 + 256<<10}
 
 type callRequest struct {
 	Method   string          `json:"method"`

@@ -11,15 +11,14 @@ import (
 
 	"github.com/skshohagmiah/clusterkit/internal/status/failover"
 	"github.com/skshohagmiah/clusterkit/internal/topology"
-	"github.com/skshohagmiah/clusterkit/internal/transport/jsonstream"
-	"github.com/skshohagmiah/clusterkit/internal/transport/timelimit"
+	"github.com/skshohagmiah/clusterkit/internal/transport/netutil"
 	"github.com/skshohagmiah/clusterkit/internal/util/guard"
 	"github.com/skshohagmiah/clusterkit/raftstore/fsm"
 )
 
 // callerTimeout is how long a caller may take to read a response and to send its next request. It exceeds
 // idleConnTimeout, so that the server does not close a connection that the caller is about to use.
-var callerTimeout = timelimit.ForSize(10*time.Second+idleConnTimeout, callLimits.ReceiveBytes)
+var callerTimeout = netutil.TimeoutForSize(10*time.Second+idleConnTimeout, callLimits.ReceiveBytes)
 
 // Server serves RPCs on the cluster port.
 type Server struct {
@@ -61,7 +60,7 @@ func (s *Server) serve(ctx context.Context, conn net.Conn) {
 	var call sync.WaitGroup
 	defer call.Wait()
 	defer cancel()
-	messages := jsonstream.Open(ctx, conn, callLimits)
+	messages := netutil.OpenJSONStream(ctx, conn, callLimits)
 	defer messages.Close()
 	for {
 		var request callRequest

@@ -7,7 +7,6 @@ import (
 	"time"
 
 	"github.com/skshohagmiah/clusterkit/internal/transport/netutil"
-	"github.com/skshohagmiah/clusterkit/internal/util/tasks"
 	"github.com/skshohagmiah/clusterkit/internal/util/wakeup"
 )
 
@@ -113,7 +112,7 @@ func (p *Pool) logChange(target *peer, isDisconnected bool) {
 // a node whose heartbeats have stopped. A handler would otherwise keep running for a caller that has given up, and
 // whose close was lost with the network. It is safe for concurrent use.
 type Callers struct {
-	tasks *tasks.Group
+	tasks *wakeup.TaskGroup
 
 	mu   sync.Mutex
 	byID map[string]*caller
@@ -127,7 +126,7 @@ type caller struct {
 }
 
 // NewCallers returns a Callers whose goroutines and connections end with the group.
-func NewCallers(group *tasks.Group) *Callers {
+func NewCallers(group *wakeup.TaskGroup) *Callers {
 	return &Callers{tasks: group, byID: make(map[string]*caller)}
 }
 

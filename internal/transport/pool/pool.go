@@ -11,7 +11,7 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/skshohagmiah/clusterkit/internal/util/tasks"
+	"github.com/skshohagmiah/clusterkit/internal/util/wakeup"
 )
 
 // dialTimeout limits the dials of heartbeats and shared connections.
@@ -29,7 +29,7 @@ type Config struct {
 	Lookup func(nodeID string) Listing
 	Dial   DialFunc
 	// Tasks runs the goroutines of the pool. Closing it closes all connections.
-	Tasks *tasks.Group
+	Tasks *wakeup.TaskGroup
 	// Heartbeats is nil for a program outside the cluster. It has only shared connections, which have heartbeats of
 	// their own.
 	Heartbeats *HeartbeatConfig

@@ -14,7 +14,7 @@ import (
 	"github.com/skshohagmiah/clusterkit/internal/testutil/bubble"
 	"github.com/skshohagmiah/clusterkit/internal/testutil/simnet"
 	"github.com/skshohagmiah/clusterkit/internal/transport/netutil"
-	"github.com/skshohagmiah/clusterkit/internal/util/tasks"
+	"github.com/skshohagmiah/clusterkit/internal/util/wakeup"
 )
 
 const near, far = "10.0.0.1", "10.0.0.2"
@@ -36,7 +36,7 @@ func (namedConn) NodeID() string { return near }
 func newPair(t *testing.T) *pair {
 	p := &pair{t: t, network: simnet.New(1)}
 	p.status.Store(uint32(Active))
-	group := tasks.NewGroup(net.ErrClosed)
+	group := wakeup.NewTaskGroup(net.ErrClosed)
 	t.Cleanup(group.Close)
 	t.Cleanup(p.network.Heal)
 	addresses := map[string]string{HeartbeatProtocol: far + ":1", "data": far + ":2"}

@@ -1,4 +1,5 @@
-// Package rpc carries calls or one-way messages over a single connection. The caller dials and redials.
+// Package rpc carries calls or one-way messages over a single connection. The caller dials and redials, or lets
+// [SharedConns] do that.
 //
 // Suppose that a client sends a value of 1 MiB for one table, and then a request of 100 bytes for another. In a plain
 // queue the small request would wait for the whole value, which takes 84 ms at 100 Mbit/s. Here each call names a lane,

@@ -1,4 +1,6 @@
-// Package textcheck validates the identifiers and free text that the cluster stores in its Raft log.
+// Package textcheck keeps untrusted text harmless. It validates identifiers and free text before the cluster stores
+// them in its Raft log. It escapes other text before a terminal shows it, so that the text cannot move the cursor,
+// change colors or forge a line of output.
 package textcheck
 
 import (

@@ -1,8 +1,11 @@
-// Package wakeup provides coalescing change notifications, and helpers for cancelable waits.
+// Package wakeup lets background goroutines wait, and wakes them: for a change, after a delay, or when they must end.
 //
-// A notification carries no data: the woken goroutine reads the latest state itself. Pending
+// A notification of a change carries no data: the woken goroutine reads the latest state itself. Pending
 // notifications therefore merge into one, the sender never blocks, and a slow reader still sees the
-// last change. The package starts no goroutines.
+// last change.
+//
+// Every wait also ends with its context. A [TaskGroup] gives its goroutines one context, so closing the group wakes
+// them all. That ties the goroutines of a table, for example, to the lifetime of its node or client.
 package wakeup
 
 import (

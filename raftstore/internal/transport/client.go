@@ -16,7 +16,6 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/skshohagmiah/clusterkit/internal/transport/netutil"
-	"github.com/skshohagmiah/clusterkit/internal/transport/timelimit"
 )
 
 const (
@@ -134,7 +133,7 @@ func (t *Transport) call(id raft.ServerID, fallback raft.ServerAddress, kind byt
 // roundTrip sends one request, followed by the snapshot data in state if that is not nil. It reports whether
 // the peer responded. A response that carries an error counts too, and leaves the connection usable.
 func (s *stream) roundTrip(kind byte, req, resp any, state io.Reader, size int) (responded bool, err error) {
-	if err := s.SetDeadline(time.Now().Add(timelimit.ForSize(callTimeout, size))); err != nil {
+	if err := s.SetDeadline(time.Now().Add(netutil.TimeoutForSize(callTimeout, size))); err != nil {
 		return false, err
 	}
 	_ = s.w.WriteByte(kind) // Flush returns any write error

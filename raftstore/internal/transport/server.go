@@ -12,7 +12,7 @@ import (
 	"github.com/hashicorp/go-msgpack/v2/codec"
 	"github.com/hashicorp/raft"
 
-	"github.com/skshohagmiah/clusterkit/internal/transport/timelimit"
+	"github.com/skshohagmiah/clusterkit/internal/transport/netutil"
 )
 
 const (
@@ -49,7 +49,7 @@ func (c *inbound) Read(b []byte) (int, error) {
 			c.remaining = maxSnapshotRequestBytes
 		}
 	}
-	transferAllowance := timelimit.ForSize(0, n) // the time that n bytes take on a slow network
+	transferAllowance := netutil.TimeoutForSize(0, n) // the time that n bytes take on a slow network
 	c.deadline = c.deadline.Add(transferAllowance)
 	c.remaining -= n
 	if c.remaining < 0 {

@@ -13,7 +13,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/skshohagmiah/clusterkit/internal/testutil/bubble"
-	"github.com/skshohagmiah/clusterkit/internal/transport/timelimit"
+	"github.com/skshohagmiah/clusterkit/internal/transport/netutil"
 )
 
 // healthyNode is the identity and the storage of server u-1.
@@ -100,7 +100,7 @@ func TestInbound_EnforcesMinimumRate(t *testing.T) {
 			timeoutAfter time.Duration // when the read should time out; 0 for never
 		}{
 			{"a byte at a time", 1, time.Second, readTimeout + time.Second},
-			{"a slow network", 2 * timelimit.MinBytesPerSecond, time.Second, 0},
+			{"a slow network", 2 * netutil.MinBytesPerSecond, time.Second, 0},
 		} {
 			local, remote := net.Pipe()
 			in := &inbound{Conn: local}

@@ -10,7 +10,7 @@ import (
 	"time"
 
 	"github.com/skshohagmiah/clusterkit/internal/transport/rpc"
-	"github.com/skshohagmiah/clusterkit/internal/util/tasks"
+	"github.com/skshohagmiah/clusterkit/internal/util/wakeup"
 	"github.com/skshohagmiah/clusterkit/replica/internal/combiner"
 	"github.com/skshohagmiah/clusterkit/replica/internal/protocol"
 	"github.com/skshohagmiah/clusterkit/replica/internal/router"
@@ -225,7 +225,7 @@ func (r *routes) Primary(partition int) (string, uint64) {
 // client is a process with a router. It implements router.Cluster and router.Transport.
 type client struct {
 	cluster *cluster
-	tasks   *tasks.Group
+	tasks   *wakeup.TaskGroup
 	router  *router.Router
 	updater *combiner.Updater
 	// closedAt is zero unless the client was closed during the calls.
@@ -237,7 +237,7 @@ type client struct {
 }
 
 func newClient(c *cluster) *client {
-	cl := &client{cluster: c, tasks: tasks.NewGroup(errClosed), routesChanged: make(chan struct{})}
+	cl := &client{cluster: c, tasks: wakeup.NewTaskGroup(errClosed), routesChanged: make(chan struct{})}
 	cl.router = router.New(router.Config{Cluster: cl, Transport: cl, Tasks: cl.tasks})
 	cl.updater = combiner.NewUpdater(cl.router)
 	return cl

@@ -9,8 +9,8 @@
 //  2. Package replication writes the entry to the log, sends it to the followers, commits it, and applies it.
 //  3. Replication reports that storage has applied the entry, and tablestate completes the request.
 //
-// The entry holds effects, so replication need not know what a request means, and never imports tablestate. This
-// package only connects the two. Read the half that you want to change.
+// The entry holds effects, so replication need not know what a request means, and never imports tablestate. An
+// [Engine] only connects the two. Read the half that you want to change.
 //
 // # Driving the engine
 //
@@ -42,4 +42,6 @@
 // One mutex in the driver serializes the inputs. An event loop would give the same guarantee, but add two goroutine
 // switches to every request. The partitions of a node share one engine and one log, so that one disk sync serves them
 // all. The cost is that a node uses at most one core for replication.
+//
+// The driver also measures the disk. [DiskMeasurement.Report] decides when the cluster must learn the result.
 package engine

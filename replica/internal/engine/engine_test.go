@@ -6,11 +6,10 @@ import (
 	"time"
 
 	"github.com/skshohagmiah/clusterkit/replica/internal/engine"
-	"github.com/skshohagmiah/clusterkit/replica/internal/kv/kvtest"
+	"github.com/skshohagmiah/clusterkit/replica/internal/enginetest"
 	"github.com/skshohagmiah/clusterkit/replica/internal/protocol"
 	"github.com/skshohagmiah/clusterkit/replica/internal/replication"
 	"github.com/skshohagmiah/clusterkit/replica/internal/replication/replicationtest"
-	"github.com/skshohagmiah/clusterkit/replica/internal/replog/replogtest"
 	"github.com/skshohagmiah/clusterkit/replica/internal/tablestate"
 )
 
@@ -38,7 +37,7 @@ func recoverFrom(t *testing.T, disk *replicationtest.Disk) driver {
 
 // open makes the node the primary of an epoch.
 func (d driver) open(epoch uint64) {
-	cluster := replogtest.Topology("a")
+	cluster := enginetest.Topology("a")
 	cluster.Partitions[0].Epoch = epoch
 	if err := d.SetTopology(cluster); err != nil {
 		d.t.Fatal(err)
@@ -64,7 +63,7 @@ func (d driver) settle() (completed []*tablestate.Operation) {
 }
 
 func TestEngine_RecoversAWriteFromItsLog(t *testing.T) {
-	d := recoverFrom(t, &replicationtest.Disk{Store: kvtest.Store{}})
+	d := recoverFrom(t, &replicationtest.Disk{Store: enginetest.Store{}})
 	d.open(1)
 	flushed := maps.Clone(d.disk.Store)
 	write := put("alice")
@@ -87,7 +86,7 @@ func TestEngine_RecoversAWriteFromItsLog(t *testing.T) {
 }
 
 func TestStop_CompletesTheOperationsInFlight(t *testing.T) {
-	d := recoverFrom(t, &replicationtest.Disk{Store: kvtest.Store{}})
+	d := recoverFrom(t, &replicationtest.Disk{Store: enginetest.Store{}})
 	d.open(1)
 	write := put("alice")
 	d.Tables.Submit(write)
@@ -102,8 +101,8 @@ func TestStop_CompletesTheOperationsInFlight(t *testing.T) {
 }
 
 func TestSetTopology_RefusesAnUnknownHash(t *testing.T) {
-	d := recoverFrom(t, &replicationtest.Disk{Store: kvtest.Store{}})
-	cluster := replogtest.Topology("a")
+	d := recoverFrom(t, &replicationtest.Disk{Store: enginetest.Store{}})
+	cluster := enginetest.Topology("a")
 	cluster.Hash = "unknown"
 	if err := d.SetTopology(cluster); err == nil || d.Replication.IsSplitting() {
 		t.Errorf("got %v, want an error before replication sees the topology", err)

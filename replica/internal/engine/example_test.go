@@ -5,11 +5,10 @@ import (
 	"time"
 
 	"github.com/skshohagmiah/clusterkit/replica/internal/engine"
-	"github.com/skshohagmiah/clusterkit/replica/internal/kv/kvtest"
+	"github.com/skshohagmiah/clusterkit/replica/internal/enginetest"
 	"github.com/skshohagmiah/clusterkit/replica/internal/protocol"
 	"github.com/skshohagmiah/clusterkit/replica/internal/replication"
 	"github.com/skshohagmiah/clusterkit/replica/internal/replication/replicationtest"
-	"github.com/skshohagmiah/clusterkit/replica/internal/replog/replogtest"
 	"github.com/skshohagmiah/clusterkit/replica/internal/tablestate"
 	"github.com/skshohagmiah/clusterkit/replica/internal/uptime"
 )
@@ -21,7 +20,7 @@ func Example() {
 			panic(err)
 		}
 	}
-	store := kvtest.Store{}
+	store := enginetest.Store{}
 	config := engine.Config{
 		Replication: replicationtest.Config("node-1"), Tables: tablestate.Config{QueueBytes: 1 << 20},
 	}
@@ -56,7 +55,7 @@ func Example() {
 	}
 
 	fmt.Println("# The node stores its layout, becomes the primary, and commits its epoch mark.")
-	must(e.SetTopology(replogtest.Topology("node-1")))
+	must(e.SetTopology(enginetest.Topology("node-1")))
 	drive()
 
 	fmt.Println("# The first tick looks for expired keys, once for each of the two clocks.")

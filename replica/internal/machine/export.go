@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"github.com/skshohagmiah/clusterkit/internal/topology"
-	"github.com/skshohagmiah/clusterkit/internal/transport/jsonstream"
+	"github.com/skshohagmiah/clusterkit/internal/transport/netutil"
 	"github.com/skshohagmiah/clusterkit/replica/internal/machine/statedir"
 	"github.com/skshohagmiah/clusterkit/replica/internal/machine/verdict"
 )
@@ -227,7 +227,7 @@ func (r *replica) mayBeWrong() bool {
 
 // sendSnapshot serves a requestSnapshot with a peerResponse and the archive, or returns why it has sent nothing.
 func (m *Manager) sendSnapshot(
-	ctx context.Context, stream *jsonstream.Stream, node string, r *replica, request peerRequest,
+	ctx context.Context, stream *netutil.JSONStream, node string, r *replica, request peerRequest,
 ) error {
 	switch {
 	case r == nil:

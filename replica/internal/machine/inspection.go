@@ -11,7 +11,7 @@ import (
 	"time"
 
 	"github.com/skshohagmiah/clusterkit/internal/topology"
-	"github.com/skshohagmiah/clusterkit/internal/transport/jsonstream"
+	"github.com/skshohagmiah/clusterkit/internal/transport/netutil"
 	"github.com/skshohagmiah/clusterkit/internal/util/guard"
 	"github.com/skshohagmiah/clusterkit/replica/internal/machine/verdict"
 )
@@ -22,7 +22,7 @@ import (
 // of a repair. Inspections reserve their nodes in the order of the IDs, and therefore never wait for each other in a
 // cycle. The end of a stream releases everything.
 type inspection struct {
-	streams map[string]*jsonstream.Stream
+	streams map[string]*netutil.JSONStream
 	// answers has the last answer of each node.
 	answers map[string]verdict.Answer
 }
@@ -37,7 +37,7 @@ type instruction struct {
 
 // inspect waits until it has reserved the replicas on some nodes. The caller must close the result.
 func (m *Manager) inspect(ctx context.Context, record *topology.Table, partition int, nodes []string) *inspection {
-	in := &inspection{streams: make(map[string]*jsonstream.Stream), answers: make(map[string]verdict.Answer)}
+	in := &inspection{streams: make(map[string]*netutil.JSONStream), answers: make(map[string]verdict.Answer)}
 	request := newRequest(requestInspection, record, partition, 0)
 	for _, node := range slices.Sorted(slices.Values(nodes)) {
 		var answer verdict.Answer
@@ -113,7 +113,7 @@ type inspected struct {
 }
 
 // serveInspection serves a requestInspection. r may be nil.
-func (m *Manager) serveInspection(ctx context.Context, stream *jsonstream.Stream, r *replica) {
+func (m *Manager) serveInspection(ctx context.Context, stream *netutil.JSONStream, r *replica) {
 	if r == nil {
 		_ = stream.Send(verdict.Answer{Problem: errNoReplica.Error()}) // The other node reports its own error.
 		return
@@ -134,7 +134,7 @@ func (m *Manager) serveInspection(ctx context.Context, stream *jsonstream.Stream
 }
 
 // serve follows the instructions until the stream ends. It calls giveUp if the application hangs.
-func (in *inspected) serve(ctx context.Context, stream *jsonstream.Stream, giveUp func()) {
+func (in *inspected) serve(ctx context.Context, stream *netutil.JSONStream, giveUp func()) {
 	r := in.replica
 	limit := 2 * r.machine.slowStepTimeout()
 	defer func() {

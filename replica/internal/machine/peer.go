@@ -7,18 +7,18 @@ import (
 
 	"github.com/skshohagmiah/clusterkit/internal/attach"
 	"github.com/skshohagmiah/clusterkit/internal/topology"
-	"github.com/skshohagmiah/clusterkit/internal/transport/jsonstream"
+	"github.com/skshohagmiah/clusterkit/internal/transport/netutil"
 )
 
-// Protocol names the streams between the machines of two nodes. The dialing node sends a peerRequest. Package
-// jsonstream frames the messages.
+// Protocol names the streams between the machines of two nodes. The dialing node sends a peerRequest. A
+// netutil.JSONStream frames the messages.
 //
 // No read has a deadline, because a snapshot takes as long as the application needs; but see copier.awaitOffer. The
 // stream fails when its peer is gone.
 const Protocol = "replica/machines/4"
 
 // streamLimits has room for the reports of all replicas that two nodes can share.
-var streamLimits = jsonstream.Limits{ReceiveBytes: 64 << 20}
+var streamLimits = netutil.JSONLimits{ReceiveBytes: 64 << 20}
 
 // requestKind says what follows a peerRequest.
 type requestKind string
@@ -82,7 +82,7 @@ func newRequest(kind requestKind, record *topology.Table, partition int, index u
 
 // request opens a stream to a node, which may be this one, and sends a request. The stream fails when ctx is done. The
 // caller must close it.
-func (m *Manager) request(ctx context.Context, node string, r peerRequest) (*jsonstream.Stream, error) {
+func (m *Manager) request(ctx context.Context, node string, r peerRequest) (*netutil.JSONStream, error) {
 	if node == m.host.ID() {
 		return m.requestLocally(ctx, r)
 	}
@@ -90,7 +90,7 @@ func (m *Manager) request(ctx context.Context, node string, r peerRequest) (*jso
 	if err != nil {
 		return nil, err
 	}
-	stream := jsonstream.Open(ctx, conn, streamLimits)
+	stream := netutil.OpenJSONStream(ctx, conn, streamLimits)
 	if err := stream.Send(r); err != nil {
 		stream.Close()
 		return nil, err
@@ -98,20 +98,20 @@ func (m *Manager) request(ctx context.Context, node string, r peerRequest) (*jso
 	return stream, nil
 }
 
-func (m *Manager) requestLocally(ctx context.Context, request peerRequest) (*jsonstream.Stream, error) {
+func (m *Manager) requestLocally(ctx context.Context, request peerRequest) (*netutil.JSONStream, error) {
 	tasks := m.config.Router.Tasks()
 	near, far := net.Pipe()
 	hasStarted := tasks.Go(func() {
 		ctx, cancel := withEndOf(ctx, tasks.Context())
 		defer cancel()
-		stream := jsonstream.Open(ctx, far, streamLimits)
+		stream := netutil.OpenJSONStream(ctx, far, streamLimits)
 		defer stream.Close()
 		m.serve(ctx, stream, m.host.ID(), request)
 	})
 	if !hasStarted {
 		return nil, net.ErrClosed
 	}
-	return jsonstream.Open(ctx, near, streamLimits), nil
+	return netutil.OpenJSONStream(ctx, near, streamLimits), nil
 }
 
 // ask sends a request to a node, and receives its one response.
@@ -127,7 +127,7 @@ func (m *Manager) ask(ctx context.Context, node string, request peerRequest, res
 // Serve handles a stream with the protocol Protocol, and closes it.
 func (m *Manager) Serve(conn net.Conn) {
 	ctx := m.config.Router.Tasks().Context()
-	stream := jsonstream.Open(ctx, conn, streamLimits)
+	stream := netutil.OpenJSONStream(ctx, conn, streamLimits)
 	defer stream.Close()
 	var request peerRequest
 	if stream.Receive(&request) == nil {
@@ -138,7 +138,7 @@ func (m *Manager) Serve(conn net.Conn) {
 var errNoReplica = errors.New("it has no replica")
 
 // serve answers the request of a node. It ignores a failure of the stream, because that node reports it.
-func (m *Manager) serve(ctx context.Context, stream *jsonstream.Stream, node string, request peerRequest) {
+func (m *Manager) serve(ctx context.Context, stream *netutil.JSONStream, node string, request peerRequest) {
 	r := m.replica(request.Storage, request.Partition)
 	if r != nil && r.machine.record.Created != request.Created {
 		r = nil

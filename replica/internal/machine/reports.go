@@ -7,7 +7,7 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/skshohagmiah/clusterkit/internal/transport/jsonstream"
+	"github.com/skshohagmiah/clusterkit/internal/transport/netutil"
 	"github.com/skshohagmiah/clusterkit/internal/util/wakeup"
 	"github.com/skshohagmiah/clusterkit/replica/internal/machine/progress"
 )
@@ -55,7 +55,7 @@ type reportExchange struct {
 	mu sync.Mutex
 	// received has the last list of each node, and streams the stream on which it has arrived.
 	received map[string]reportSet
-	streams  map[string]*jsonstream.Stream
+	streams  map[string]*netutil.JSONStream
 }
 
 // reportSender sends the latest reports to one node.
@@ -68,7 +68,7 @@ type reportSender struct {
 func newReportExchange(manager *Manager) *reportExchange {
 	return &reportExchange{
 		manager: manager, senders: make(map[string]*reportSender),
-		received: make(map[string]reportSet), streams: make(map[string]*jsonstream.Stream),
+		received: make(map[string]reportSet), streams: make(map[string]*netutil.JSONStream),
 	}
 }
 
@@ -117,7 +117,7 @@ func (x *reportExchange) send(ctx context.Context, node string, sender *reportSe
 }
 
 // stream returns when the connection has failed, or ctx is done.
-func (s *reportSender) stream(ctx context.Context, stream *jsonstream.Stream) {
+func (s *reportSender) stream(ctx context.Context, stream *netutil.JSONStream) {
 	ticker := time.NewTicker(progressInterval)
 	defer ticker.Stop()
 	var sent *reportSet
@@ -144,7 +144,7 @@ func (s *reportSender) stream(ctx context.Context, stream *jsonstream.Stream) {
 
 // receive stores the lists of a node until its stream ends. It then forgets them, so that a node which has gone silent
 // slows no primary.
-func (x *reportExchange) receive(stream *jsonstream.Stream, node string) {
+func (x *reportExchange) receive(stream *netutil.JSONStream, node string) {
 	x.mu.Lock()
 	x.streams[node] = stream
 	x.mu.Unlock()

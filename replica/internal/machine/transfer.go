@@ -11,7 +11,7 @@ import (
 	"time"
 
 	"github.com/skshohagmiah/clusterkit/internal/topology"
-	"github.com/skshohagmiah/clusterkit/internal/transport/jsonstream"
+	"github.com/skshohagmiah/clusterkit/internal/transport/netutil"
 	"github.com/skshohagmiah/clusterkit/internal/util/wakeup"
 	"github.com/skshohagmiah/clusterkit/replica/internal/machine/statedir"
 )
@@ -142,7 +142,7 @@ func (c *copier) fetchFrom(
 
 // awaitOffer waits until a source has saved its snapshot. A save function may hang, so the replica gives up at some
 // point. It may also just be slow, so the next source gets twice the time.
-func (c *copier) awaitOffer(stream *jsonstream.Stream) error {
+func (c *copier) awaitOffer(stream *netutil.JSONStream) error {
 	timeout := c.replica.machine.slowStepTimeout() + time.Duration(c.extraOfferTimeout.Load())
 	timer := time.AfterFunc(timeout, stream.Close)
 	var response peerResponse

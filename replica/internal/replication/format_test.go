@@ -7,8 +7,8 @@ import (
 
 	"github.com/skshohagmiah/clusterkit/internal/testutil/golden"
 	"github.com/skshohagmiah/clusterkit/internal/version"
+	"github.com/skshohagmiah/clusterkit/replica/internal/enginetest"
 	"github.com/skshohagmiah/clusterkit/replica/internal/format"
-	"github.com/skshohagmiah/clusterkit/replica/internal/kv/kvtest"
 	"github.com/skshohagmiah/clusterkit/replica/internal/replication"
 	"github.com/skshohagmiah/clusterkit/replica/internal/replog"
 	"github.com/skshohagmiah/clusterkit/replica/internal/wire"
@@ -56,7 +56,7 @@ func TestFormats_RefuseUnknownVersions(t *testing.T) {
 			return err
 		}},
 		"storage": {n.Store[string(format.LayoutKey)], func(b []byte) error {
-			_, err := recoverNode(t, "a", new(replication.Recovery), kvtest.Store{string(format.LayoutKey): b})
+			_, err := recoverNode(t, "a", new(replication.Recovery), enginetest.Store{string(format.LayoutKey): b})
 			return err
 		}},
 	} {

@@ -5,11 +5,10 @@ import (
 	"testing"
 
 	"github.com/skshohagmiah/clusterkit/internal/version"
+	"github.com/skshohagmiah/clusterkit/replica/internal/enginetest"
 	"github.com/skshohagmiah/clusterkit/replica/internal/format"
-	"github.com/skshohagmiah/clusterkit/replica/internal/kv/kvtest"
 	"github.com/skshohagmiah/clusterkit/replica/internal/replication"
 	"github.com/skshohagmiah/clusterkit/replica/internal/replog"
-	"github.com/skshohagmiah/clusterkit/replica/internal/replog/replogtest"
 	"github.com/skshohagmiah/clusterkit/replica/internal/uptime"
 	"github.com/skshohagmiah/clusterkit/replica/internal/wire"
 )
@@ -58,9 +57,9 @@ func FuzzReplay(f *testing.F) {
 			requireFormatError(t, err)
 			return
 		}
-		n, err := recoverNode(t, "b", &recovery, kvtest.Store{string(format.LayoutKey): sample.Layout().Encode()})
+		n, err := recoverNode(t, "b", &recovery, enginetest.Store{string(format.LayoutKey): sample.Layout().Encode()})
 		n.must(err)
-		n.must(n.SetTopology(replogtest.Topology("a", "b")))
+		n.must(n.SetTopology(enginetest.Topology("a", "b")))
 		requireFormatError(t, n.settle())
 	})
 }

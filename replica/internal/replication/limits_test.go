@@ -7,9 +7,9 @@ import (
 
 	"github.com/skshohagmiah/clusterkit/internal/topology"
 	"github.com/skshohagmiah/clusterkit/internal/transport/rpc"
+	"github.com/skshohagmiah/clusterkit/replica/internal/enginetest"
 	"github.com/skshohagmiah/clusterkit/replica/internal/protocol"
 	"github.com/skshohagmiah/clusterkit/replica/internal/replication"
-	"github.com/skshohagmiah/clusterkit/replica/internal/replog/replogtest"
 	"github.com/skshohagmiah/clusterkit/replica/internal/uptime"
 )
 
@@ -56,7 +56,7 @@ func TestStarvedProcess_DoesNotBlameItsDisk(t *testing.T) {
 
 func TestRoomForWrites_ShrinksOnlyWithNodesThatMayHoldReplicas(t *testing.T) {
 	room := func(others int, forwardOnly bool) (bytes int) {
-		cluster := replogtest.Topology("a", "b", "c")
+		cluster := enginetest.Topology("a", "b", "c")
 		cluster.Config.ReplicationFactor, cluster.Settings.MinInSyncReplicas = 3, 3
 		for i := range others {
 			cluster.Nodes = append(cluster.Nodes,

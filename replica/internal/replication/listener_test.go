@@ -6,10 +6,10 @@ import (
 	"testing"
 
 	"github.com/skshohagmiah/clusterkit/internal/topology"
+	"github.com/skshohagmiah/clusterkit/replica/internal/enginetest"
 	"github.com/skshohagmiah/clusterkit/replica/internal/format"
 	"github.com/skshohagmiah/clusterkit/replica/internal/replication"
 	"github.com/skshohagmiah/clusterkit/replica/internal/replog"
-	"github.com/skshohagmiah/clusterkit/replica/internal/replog/replogtest"
 )
 
 // recorder is a Listener that checks the contract of each event, in all tests of the package. It records the events
@@ -173,7 +173,7 @@ func sendSnapshot(primary, learner *node) {
 
 func TestListener_HearsTheLifeOfAPartitionInOrder(t *testing.T) {
 	// A primary starts, and opens when it has applied its epoch mark.
-	a := newNode(t, "a", replogtest.Topology("a"))
+	a := newNode(t, "a", enginetest.Topology("a"))
 	a.wantEvents("LogsResized", "ReplicaAdded 0", "PrimaryStarted 0 in epoch 1", "TopologyApplied",
 		"EntriesApplied 0 through 1", "PrimaryOpened 0")
 
@@ -183,7 +183,7 @@ func TestListener_HearsTheLifeOfAPartitionInOrder(t *testing.T) {
 	a.wantEvents("EntriesApplied 0 through 2", "EntriesApplied 0 through 3", "Trimming 0 through 1", "LogsResized")
 
 	// A learner therefore needs a snapshot.
-	cluster := replogtest.Topology("a", "b")
+	cluster := enginetest.Topology("a", "b")
 	cluster.Version = 2
 	cluster.Partitions[0].Replicas[1].State = topology.ReplicaLearner
 	a.must(a.SetTopology(cluster))
@@ -194,7 +194,7 @@ func TestListener_HearsTheLifeOfAPartitionInOrder(t *testing.T) {
 	b.wantEvents("LogsResized", "ReplicaAdded 0", "TopologyApplied", "DataReplaced 0", "LogRestarted 0 at 3")
 
 	// A split ends the role, and starts one in each child. The two logs together are too large again.
-	cluster = replogtest.Topology("a")
+	cluster = enginetest.Topology("a")
 	cluster.Version = 3
 	cluster.Partitions[0].Epoch = 2
 	cluster.Partitions = append(cluster.Partitions, cluster.Partitions[0])

@@ -5,13 +5,12 @@ import (
 	"time"
 
 	"github.com/skshohagmiah/clusterkit/internal/topology"
+	"github.com/skshohagmiah/clusterkit/replica/internal/enginetest"
 	"github.com/skshohagmiah/clusterkit/replica/internal/format"
 	"github.com/skshohagmiah/clusterkit/replica/internal/kv"
-	"github.com/skshohagmiah/clusterkit/replica/internal/kv/kvtest"
 	"github.com/skshohagmiah/clusterkit/replica/internal/protocol"
 	"github.com/skshohagmiah/clusterkit/replica/internal/replication"
 	"github.com/skshohagmiah/clusterkit/replica/internal/replication/replicationtest"
-	"github.com/skshohagmiah/clusterkit/replica/internal/replog/replogtest"
 	"github.com/skshohagmiah/clusterkit/replica/internal/uptime"
 )
 
@@ -28,14 +27,14 @@ type node struct {
 
 func recoverNode(t testing.TB, id string, recovery *replication.Recovery, store kv.Reader) (*node, error) {
 	n := &node{t: t, listener: &recorder{t: t, replicas: make(map[int]*recordedReplica)}}
-	n.Store, _ = store.(kvtest.Store)
+	n.Store, _ = store.(enginetest.Store)
 	n.Node = replication.New(replicationtest.Config(id), &n.clock)
 	n.SetListener(n.listener)
 	return n, n.Recover(recovery, store, replicationtest.SegmentBytes)
 }
 
 func newNode(t testing.TB, id string, cluster *topology.Topology) *node {
-	n, err := recoverNode(t, id, new(replication.Recovery), kvtest.Store{})
+	n, err := recoverNode(t, id, new(replication.Recovery), enginetest.Store{})
 	n.must(err)
 	n.must(n.SetTopology(cluster))
 	n.must(n.settle())
@@ -139,7 +138,7 @@ func sampleEntries(clock time.Duration) (first, second []byte) {
 
 // newSampleNode returns a primary without followers that has applied sampleEntries.
 func newSampleNode(t testing.TB) *node {
-	n := newNode(t, "a", replogtest.Topology("a"))
+	n := newNode(t, "a", enginetest.Topology("a"))
 	first, second := sampleEntries(time.Millisecond)
 	n.write(first)
 	n.write(second)
@@ -149,7 +148,7 @@ func newSampleNode(t testing.TB) *node {
 // newSamplePair returns a primary "a" and a follower "b", and the packets with which they have replicated the first of
 // sampleEntries.
 func newSamplePair(t testing.TB) (primary, follower *node, packets [][]byte) {
-	cluster := replogtest.Topology("a", "b")
+	cluster := enginetest.Topology("a", "b")
 	primary, follower = newNode(t, "a", cluster), newNode(t, "b", cluster)
 	first, _ := sampleEntries(0)
 	primary.listener.onOpened = func() { primary.partition().Primary().Propose(first) }
@@ -162,14 +161,14 @@ func newSamplePair(t testing.TB) (primary, follower *node, packets [][]byte) {
 
 // startDrop takes the replica from the node.
 func (n *node) startDrop() {
-	without := replogtest.Topology("a")
+	without := enginetest.Topology("a")
 	without.Version++
 	without.Partitions[0] = &topology.Partition{Epoch: 1}
 	n.must(n.SetTopology(without))
 }
 
 func (n *node) startSplit() {
-	split := replogtest.Topology("a")
+	split := enginetest.Topology("a")
 	split.Version += 2
 	split.Partitions = append(split.Partitions, split.Partitions[0])
 	n.must(n.SetTopology(split))

@@ -5,11 +5,11 @@ import (
 	"errors"
 	"testing"
 
+	"github.com/skshohagmiah/clusterkit/replica/internal/enginetest"
 	"github.com/skshohagmiah/clusterkit/replica/internal/format"
 	"github.com/skshohagmiah/clusterkit/replica/internal/kv"
 	"github.com/skshohagmiah/clusterkit/replica/internal/replication"
 	"github.com/skshohagmiah/clusterkit/replica/internal/replog"
-	"github.com/skshohagmiah/clusterkit/replica/internal/replog/replogtest"
 )
 
 // damagedKeyStore cannot read one key.
@@ -43,7 +43,7 @@ func (n *node) recoverFrom(checkpoint []byte, store kv.Reader) (*node, error) {
 
 func TestRecovery_RepeatsADropIfTheStateIsDamaged(t *testing.T) {
 	for _, splitWaits := range []bool{false, true} {
-		n := newNode(t, "a", replogtest.Topology("a"))
+		n := newNode(t, "a", enginetest.Topology("a"))
 		n.startDrop()
 		if splitWaits {
 			n.startSplit()
@@ -60,7 +60,7 @@ func TestRecovery_RepeatsADropIfTheStateIsDamaged(t *testing.T) {
 }
 
 func TestRecovery_DoesNotRepeatADropIfTheStateIsReadable(t *testing.T) {
-	n := newNode(t, "a", replogtest.Topology("a"))
+	n := newNode(t, "a", enginetest.Topology("a"))
 	want := n.Position(0)
 	n.startDrop()
 	recovered, err := n.recoverFrom(n.Checkpoint(), n.Store)
@@ -71,10 +71,10 @@ func TestRecovery_DoesNotRepeatADropIfTheStateIsReadable(t *testing.T) {
 }
 
 func TestRecovery_KeepsTheReplicaThatFollowsADrop(t *testing.T) {
-	n := newNode(t, "a", replogtest.Topology("a"))
+	n := newNode(t, "a", enginetest.Topology("a"))
 	n.startDrop()
 	drop := n.TakeEffects().Drops[0]
-	again := replogtest.Topology("a")
+	again := enginetest.Topology("a")
 	again.Version += 2
 	n.must(n.SetTopology(again))
 	n.SpanDeleted(drop)
@@ -89,7 +89,7 @@ func TestRecovery_KeepsTheReplicaThatFollowsADrop(t *testing.T) {
 }
 
 func TestRecovery_NeedsOnlyTheLayoutDuringASplit(t *testing.T) {
-	n := newNode(t, "a", replogtest.Topology("a"))
+	n := newNode(t, "a", enginetest.Topology("a"))
 	want := n.Position(0)
 	n.startSplit()
 	batch := n.NextStorageBatch()

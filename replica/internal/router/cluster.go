@@ -8,7 +8,7 @@ import (
 	"github.com/skshohagmiah/clusterkit/client"
 	"github.com/skshohagmiah/clusterkit/internal/attach"
 	"github.com/skshohagmiah/clusterkit/internal/topology"
-	"github.com/skshohagmiah/clusterkit/internal/util/tasks"
+	"github.com/skshohagmiah/clusterkit/internal/util/wakeup"
 	"github.com/skshohagmiah/clusterkit/replica/internal/protocol"
 	"github.com/skshohagmiah/clusterkit/replica/internal/tableerr"
 	"github.com/skshohagmiah/clusterkit/ring"
@@ -50,7 +50,7 @@ type Routes interface {
 // NodeConfig returns the configuration for the router of a node, with new Tasks. The node must wrap the Transport
 // to serve its own requests.
 func NodeConfig(node attach.Host) Config {
-	view, group := nodeCluster{node}, tasks.NewGroup(attach.ErrStopped)
+	view, group := nodeCluster{node}, wakeup.NewTaskGroup(attach.ErrStopped)
 	transport := newPoolTransport(view, node.Peers(), group)
 	transport.separateClients = true
 	return Config{Cluster: view, Transport: transport, Tasks: group, LocalNode: node.ID()}
@@ -58,7 +58,7 @@ func NodeConfig(node attach.Host) Config {
 
 // ClientConfig returns the configuration for the router of a client, with new Tasks and a new pool.
 func ClientConfig(c *client.Client) Config {
-	view, group := clientCluster{c}, tasks.NewGroup(client.ErrClosed)
+	view, group := clientCluster{c}, wakeup.NewTaskGroup(client.ErrClosed)
 	transport := newPoolTransport(view, newClientPool(view, c.DialStream, group), group)
 	return Config{Cluster: view, Transport: transport, Tasks: group}
 }

@@ -14,7 +14,7 @@ import (
 	"github.com/skshohagmiah/clusterkit/internal/testutil/bubble"
 	"github.com/skshohagmiah/clusterkit/internal/transport/pool"
 	"github.com/skshohagmiah/clusterkit/internal/transport/rpc"
-	"github.com/skshohagmiah/clusterkit/internal/util/tasks"
+	"github.com/skshohagmiah/clusterkit/internal/util/wakeup"
 	"github.com/skshohagmiah/clusterkit/replica/internal/policy"
 	"github.com/skshohagmiah/clusterkit/replica/internal/protocol"
 	"github.com/skshohagmiah/clusterkit/replica/internal/tableerr"
@@ -57,7 +57,7 @@ func (c *scriptedCluster) dial(_ context.Context, node, _ string) (net.Conn, err
 
 // newRouter returns a router with a pool. The test closes it.
 func (c *scriptedCluster) newRouter(t *testing.T) *Router {
-	group := tasks.NewGroup(client.ErrClosed)
+	group := wakeup.NewTaskGroup(client.ErrClosed)
 	t.Cleanup(group.Close)
 	transport := newPoolTransport(c, newClientPool(c, c.dial, group), group)
 	return New(Config{Cluster: c, Transport: transport, Tasks: group})
@@ -138,7 +138,7 @@ func TestNodeConfig_GivesClientsTheirOwnConnection(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		c := new(scriptedCluster)
 		c.assign(1, "a", 1)
-		group := tasks.NewGroup(client.ErrClosed)
+		group := wakeup.NewTaskGroup(client.ErrClosed)
 		defer group.Close()
 		transport := NodeConfig(dialingHost{peers: newClientPool(c, c.dial, group)}).Transport.(*poolTransport)
 

@@ -12,8 +12,7 @@ import (
 
 	"github.com/skshohagmiah/clusterkit/hooks/revocation"
 	"github.com/skshohagmiah/clusterkit/internal/auth/access"
-	"github.com/skshohagmiah/clusterkit/internal/transport/rpcpool"
-	"github.com/skshohagmiah/clusterkit/internal/util/tasks"
+	"github.com/skshohagmiah/clusterkit/internal/transport/rpc"
 	"github.com/skshohagmiah/clusterkit/internal/util/wakeup"
 	"github.com/skshohagmiah/clusterkit/replica/internal/policy"
 	"github.com/skshohagmiah/clusterkit/replica/internal/protocol"
@@ -42,7 +41,7 @@ type Config struct {
 	Cluster   Cluster
 	Transport Transport
 	// Tasks runs the router's goroutines. Closing it fails all calls.
-	Tasks *tasks.Group
+	Tasks *wakeup.TaskGroup
 	// LocalNode is the ID of the node that the router runs on, or "" in a client. Stale reads prefer it.
 	LocalNode string
 	// ReadCached, if set, reads the row cache of LocalNode. It reports false on a miss.
@@ -56,7 +55,7 @@ type Config struct {
 type Router struct {
 	cluster    Cluster
 	transport  Transport
-	tasks      *tasks.Group
+	tasks      *wakeup.TaskGroup
 	localNode  string
 	readCached func(protocol.CachedRead) (protocol.Record, bool)
 	onGiveUp   func(*protocol.Request, error)
@@ -127,7 +126,7 @@ func New(config Config) *Router {
 func (r *Router) Cluster() Cluster { return r.cluster }
 
 // Tasks returns Config.Tasks.
-func (r *Router) Tasks() *tasks.Group { return r.tasks }
+func (r *Router) Tasks() *wakeup.TaskGroup { return r.tasks }
 
 // Tracer returns the tracer of the router's calls. It returns nil if the receiver is nil.
 func (r *Router) Tracer() *tracing.Tracer {
@@ -321,7 +320,7 @@ func (r *Router) followRoutes() {
 	for r.tasks.Err() == nil {
 		ctx, cancel := context.WithTimeout(r.tasks.Context(), reviewInterval)
 		if err := r.cluster.WaitVersion(ctx, version+1); err != nil {
-			wakeup.Sleep(ctx, rpcpool.RedialDelay)
+			wakeup.Sleep(ctx, rpc.RedialDelay)
 		}
 		cancel()
 		routes := r.cluster.Routes()
@@ -341,10 +340,10 @@ func (r *Router) followRoutes() {
 	}
 }
 
-// RefreshRoutes asks for new routes, at most once per rpcpool.RedialDelay.
+// RefreshRoutes asks for new routes, at most once per rpc.RedialDelay.
 func (r *Router) RefreshRoutes() {
 	r.mu.Lock()
-	due := time.Since(r.refreshedAt) >= rpcpool.RedialDelay
+	due := time.Since(r.refreshedAt) >= rpc.RedialDelay
 	if due {
 		r.refreshedAt = time.Now()
 	}

@@ -12,8 +12,6 @@ import (
 	"github.com/skshohagmiah/clusterkit/internal/auth/access"
 	"github.com/skshohagmiah/clusterkit/internal/transport/pool"
 	"github.com/skshohagmiah/clusterkit/internal/transport/rpc"
-	"github.com/skshohagmiah/clusterkit/internal/transport/rpcpool"
-	"github.com/skshohagmiah/clusterkit/internal/util/tasks"
 	"github.com/skshohagmiah/clusterkit/internal/util/wakeup"
 	"github.com/skshohagmiah/clusterkit/replica/internal/policy"
 	"github.com/skshohagmiah/clusterkit/replica/internal/protocol"
@@ -58,8 +56,8 @@ func laneOf(request *protocol.Request) int {
 type poolTransport struct {
 	cluster Cluster
 	pool    *pool.Pool
-	conns   *rpcpool.Set
-	tasks   *tasks.Group
+	conns   *rpc.SharedConns
+	tasks   *wakeup.TaskGroup
 	// separateClients sends the requests of clients on connections of their own. Nodes set it.
 	separateClients bool
 
@@ -69,15 +67,15 @@ type poolTransport struct {
 	routesChanged chan struct{}
 }
 
-func newPoolTransport(cluster Cluster, peers *pool.Pool, group *tasks.Group) *poolTransport {
+func newPoolTransport(cluster Cluster, peers *pool.Pool, group *wakeup.TaskGroup) *poolTransport {
 	return &poolTransport{
-		cluster: cluster, pool: peers, conns: rpcpool.New(peers, access.TableProtocol), tasks: group,
+		cluster: cluster, pool: peers, conns: rpc.NewSharedConns(peers, access.TableProtocol), tasks: group,
 		routesChanged: make(chan struct{}),
 	}
 }
 
 // newClientPool returns the pool of a program outside the cluster. Its routes say only whether a node is active.
-func newClientPool(cluster Cluster, dial pool.DialFunc, group *tasks.Group) *pool.Pool {
+func newClientPool(cluster Cluster, dial pool.DialFunc, group *wakeup.TaskGroup) *pool.Pool {
 	lookup := func(node string) pool.Listing {
 		if address, active := cluster.Routes().Address(node); active {
 			return pool.Listing{Status: pool.Active, Process: pool.Process{Address: address}}
@@ -91,7 +89,7 @@ var errRoutesChanged = errors.New("the routes changed during the dial")
 
 // connect returns the client for a node. It waits for a dial until the routes change.
 func (p *poolTransport) connect(ctx context.Context, node string) (*rpc.Client, error) {
-	key := rpcpool.Key{NodeID: node, ForClients: p.separateClients && policy.IsForClient(ctx)}
+	key := rpc.ConnKey{NodeID: node, ForClients: p.separateClients && policy.IsForClient(ctx)}
 	shared, err := p.conns.Get(key)
 	if err != nil {
 		return nil, err

@@ -24,7 +24,6 @@ import (
 	"github.com/skshohagmiah/clusterkit/internal/attach"
 	"github.com/skshohagmiah/clusterkit/internal/topology"
 	"github.com/skshohagmiah/clusterkit/internal/util/fsutil"
-	"github.com/skshohagmiah/clusterkit/internal/util/tasks"
 	"github.com/skshohagmiah/clusterkit/internal/util/wakeup"
 	"github.com/skshohagmiah/clusterkit/replica/internal/scrub/schedule"
 	"github.com/skshohagmiah/clusterkit/replica/internal/server"
@@ -43,7 +42,7 @@ type Config struct {
 	Host   attach.Host
 	Server *server.Server
 	// Tasks limits the lifetime of all work.
-	Tasks  *tasks.Group
+	Tasks  *wakeup.TaskGroup
 	Logger *slog.Logger
 	// Interval is the time between two background runs of a task. A negative value disables them.
 	Interval time.Duration

@@ -8,21 +8,21 @@ import (
 	"time"
 
 	"github.com/skshohagmiah/clusterkit/internal/attach"
-	"github.com/skshohagmiah/clusterkit/internal/transport/jsonstream"
+	"github.com/skshohagmiah/clusterkit/internal/transport/netutil"
 	"github.com/skshohagmiah/clusterkit/replica/internal/scrub/schedule"
 )
 
 // Protocol is the stream protocol between nodes for a verification. The dialing node sends a schedule.Task.
-// The other node runs it, and sends updates until one is Done. Package jsonstream frames the messages.
+// The other node runs it, and sends updates until one is Done. A netutil.JSONStream frames the messages.
 const Protocol = "replica/scrub/1"
 
 // streamLimits apply to both ends. The timeout exceeds the engine's timeout for a comparison.
-var streamLimits = jsonstream.Limits{ReceiveBytes: 64 << 10, Timeout: 20 * time.Second}
+var streamLimits = netutil.JSONLimits{ReceiveBytes: 64 << 10, Timeout: 20 * time.Second}
 
 // Serve runs the task that arrives on a stream with Protocol, and closes the stream.
 func (s *Scrubber) Serve(conn net.Conn) {
 	ctx := s.config.Tasks.Context()
-	stream := jsonstream.Open(ctx, conn, streamLimits)
+	stream := netutil.OpenJSONStream(ctx, conn, streamLimits)
 	defer stream.Close()
 	var task schedule.Task
 	err := stream.Receive(&task)
@@ -42,7 +42,7 @@ func (s *Scrubber) runTaskOn(ctx context.Context, node string, task schedule.Tas
 	if err != nil {
 		return fmt.Errorf("connect to %s: %w", node, err)
 	}
-	stream := jsonstream.Open(ctx, conn, streamLimits)
+	stream := netutil.OpenJSONStream(ctx, conn, streamLimits)
 	defer stream.Close()
 	if err := stream.Send(task); err != nil {
 		return fmt.Errorf("send the request to %s: %w", node, err)

@@ -7,7 +7,7 @@ import (
 
 	"github.com/skshohagmiah/clusterkit/internal/attach"
 	"github.com/skshohagmiah/clusterkit/internal/topology"
-	"github.com/skshohagmiah/clusterkit/internal/transport/jsonstream"
+	"github.com/skshohagmiah/clusterkit/internal/transport/netutil"
 	"github.com/skshohagmiah/clusterkit/replica/internal/scrub/schedule"
 )
 
@@ -26,7 +26,7 @@ func (scriptedHost) Topology() *topology.Topology {
 func (h scriptedHost) DialStream(ctx context.Context, _, _ string) (net.Conn, error) {
 	client, server := net.Pipe()
 	go func() {
-		stream := jsonstream.Open(ctx, server, streamLimits)
+		stream := netutil.OpenJSONStream(ctx, server, streamLimits)
 		defer stream.Close()
 		if stream.Receive(&schedule.Task{}) == nil {
 			_, _ = server.Write([]byte(h.response + "\n"))

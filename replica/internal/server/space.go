@@ -8,7 +8,7 @@ import (
 	"github.com/skshohagmiah/clusterkit/internal/topology"
 	"github.com/skshohagmiah/clusterkit/internal/util/wakeup"
 	"github.com/skshohagmiah/clusterkit/raftstore/fsm"
-	"github.com/skshohagmiah/clusterkit/replica/internal/diskspace"
+	"github.com/skshohagmiah/clusterkit/replica/internal/engine"
 	"github.com/skshohagmiah/clusterkit/replica/internal/kv"
 )
 
@@ -47,7 +47,7 @@ func (s *Server) reportSpace() {
 
 func isFull(n *topology.Node) bool { return n.Impairment == topology.ImpairmentDiskFull }
 
-func (s *Server) measureSpace() (diskspace.Measurement, error) {
+func (s *Server) measureSpace() (engine.DiskMeasurement, error) {
 	s.mu.Lock()
 	reclaimable := s.engine.Replication.CatchUpLog().Bytes()
 	s.mu.Unlock()
@@ -60,10 +60,10 @@ func (s *Server) measureSpace() (diskspace.Measurement, error) {
 	}
 	capacity, err := s.storage.DataCapacity(reclaimable)
 	if err != nil {
-		return diskspace.Measurement{}, err
+		return engine.DiskMeasurement{}, err
 	}
 	// A capacity of 0 would mean that it is unknown.
-	space := diskspace.Measurement{CapacityBytes: max(1, capacity), PartitionBytes: make(map[int]int64)}
+	space := engine.DiskMeasurement{CapacityBytes: max(1, capacity), PartitionBytes: make(map[int]int64)}
 	for i, span := range s.primarySpans() {
 		// A partition with an unreadable file keeps its last size.
 		if size, err := s.storage.SpanBytes(span); err == nil {
@@ -94,7 +94,7 @@ func (s *Server) primarySpans() map[int]kv.Span {
 }
 
 // commitSpace commits a measurement if the planner needs it.
-func (s *Server) commitSpace(space diskspace.Measurement) error {
+func (s *Server) commitSpace(space engine.DiskMeasurement) error {
 	host := s.config.Host
 	t := host.Topology()
 	if !t.Active(host.ID()) {

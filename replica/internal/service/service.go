@@ -34,7 +34,7 @@ import (
 	"github.com/skshohagmiah/clusterkit/internal/auth/access"
 	"github.com/skshohagmiah/clusterkit/internal/topology"
 	"github.com/skshohagmiah/clusterkit/internal/util/guard"
-	"github.com/skshohagmiah/clusterkit/internal/util/tasks"
+	"github.com/skshohagmiah/clusterkit/internal/util/wakeup"
 	"github.com/skshohagmiah/clusterkit/replica/internal/backup"
 	"github.com/skshohagmiah/clusterkit/replica/internal/combiner"
 	"github.com/skshohagmiah/clusterkit/replica/internal/endpoints"
@@ -55,7 +55,7 @@ type Service struct {
 	node   attach.Host
 	nodeID string
 	// tasks runs all goroutines of the tables, except those that call methods and Reconcile functions.
-	tasks  *tasks.Group
+	tasks  *wakeup.TaskGroup
 	router *router.Router
 	db     *rawtable.DB
 	// undeclaredDB serves the HTTP API for the tables that the node does not declare. They can be dropped and created

@@ -16,8 +16,8 @@ import (
 	"github.com/skshohagmiah/clusterkit/internal/attach"
 	"github.com/skshohagmiah/clusterkit/internal/outcome"
 	"github.com/skshohagmiah/clusterkit/internal/topology"
-	"github.com/skshohagmiah/clusterkit/internal/transport/jsonstream"
-	"github.com/skshohagmiah/clusterkit/internal/util/tasks"
+	"github.com/skshohagmiah/clusterkit/internal/transport/netutil"
+	"github.com/skshohagmiah/clusterkit/internal/util/wakeup"
 	"github.com/skshohagmiah/clusterkit/replica/internal/machine"
 	"github.com/skshohagmiah/clusterkit/replica/internal/reconcile"
 	"github.com/skshohagmiah/clusterkit/replica/internal/server"
@@ -28,7 +28,7 @@ import (
 
 const (
 	// ReportProtocol is the stream protocol between nodes for GET /tables. The dialing node sends one
-	// reportRequest. The accepting node responds with one nodeReport and closes the stream. Package jsonstream
+	// reportRequest. The accepting node responds with one nodeReport and closes the stream. A netutil.JSONStream
 	// frames the messages.
 	ReportProtocol = "replica/report/5"
 	// reportTimeout is how long a node waits for the reports of the others.
@@ -53,7 +53,7 @@ type Reporter struct {
 	server   *server.Server
 	machines *machine.Manager
 	counters *Counters
-	tasks    *tasks.Group
+	tasks    *wakeup.TaskGroup
 	declared map[string]topology.Table
 	backlogs func() map[string]reconcile.Backlog
 
@@ -65,7 +65,7 @@ type Reporter struct {
 // NewReporter returns a reporter that works until the group is closed. The caller runs SampleLoad.
 // declared has the node's declarations by name, and must not change. backlogs returns those of the reconciled tables.
 func NewReporter(
-	host Host, server *server.Server, machines *machine.Manager, counters *Counters, group *tasks.Group,
+	host Host, server *server.Server, machines *machine.Manager, counters *Counters, group *wakeup.TaskGroup,
 	declared map[string]topology.Table, backlogs func() map[string]reconcile.Backlog,
 ) *Reporter {
 	return &Reporter{
@@ -199,7 +199,7 @@ func (r *Reporter) fetchReport(ctx context.Context, node string, request reportR
 	if err != nil {
 		return report, cmp.Or(context.Cause(ctx), err)
 	}
-	stream := jsonstream.Open(ctx, conn, jsonstream.Limits{ReceiveBytes: maxReportBytes})
+	stream := netutil.OpenJSONStream(ctx, conn, netutil.JSONLimits{ReceiveBytes: maxReportBytes})
 	defer stream.Close()
 	if err := stream.Send(request); err != nil {
 		return report, err
@@ -214,7 +214,7 @@ var errNoReport = fmt.Errorf("the node did not respond within %v", reportTimeout
 func (r *Reporter) SendReport(conn net.Conn) {
 	ctx, cancel := context.WithTimeout(r.tasks.Context(), reportTimeout)
 	defer cancel()
-	stream := jsonstream.Open(ctx, conn, jsonstream.Limits{ReceiveBytes: maxRequestBytes})
+	stream := netutil.OpenJSONStream(ctx, conn, netutil.JSONLimits{ReceiveBytes: maxRequestBytes})
 	defer stream.Close()
 	var request reportRequest
 	if stream.Receive(&request) != nil || r.host.WaitVersion(ctx, request.MinVersion) != nil {

@@ -10,7 +10,7 @@ import (
 	"time"
 
 	"github.com/skshohagmiah/clusterkit/internal/topology"
-	"github.com/skshohagmiah/clusterkit/internal/util/tasks"
+	"github.com/skshohagmiah/clusterkit/internal/util/wakeup"
 	"github.com/skshohagmiah/clusterkit/replica/internal/engine"
 	"github.com/skshohagmiah/clusterkit/replica/internal/kv"
 	"github.com/skshohagmiah/clusterkit/replica/internal/replog"
@@ -38,7 +38,7 @@ type refresher struct {
 
 // await returns when the cache is current or ctx is done. If necessary, it calls refresh on a goroutine of the
 // group. The result of refresh is how long the cache stays current.
-func (f *refresher) await(ctx context.Context, group *tasks.Group, refresh func() time.Duration) {
+func (f *refresher) await(ctx context.Context, group *wakeup.TaskGroup, refresh func() time.Duration) {
 	f.mu.Lock()
 	if f.done == nil && !time.Now().Before(f.expires) {
 		if group.Go(func() { f.finish(refresh()) }) {

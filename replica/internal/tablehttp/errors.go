@@ -5,7 +5,7 @@ import (
 	"net/http"
 	"strings"
 
-	"github.com/skshohagmiah/clusterkit/internal/auth/httpauth"
+	"github.com/skshohagmiah/clusterkit/internal/auth/access"
 	"github.com/skshohagmiah/clusterkit/internal/codec"
 	"github.com/skshohagmiah/clusterkit/replica/internal/tableerr"
 )
@@ -40,7 +40,7 @@ var httpErrors = []struct {
 	{codec.ErrInvalidJSON, http.StatusBadRequest, "invalid_value"},
 	{tableerr.ErrType, http.StatusBadRequest, "invalid_value"},
 	{tableerr.ErrInvalid, http.StatusBadRequest, "invalid_request"},
-	{httpauth.ErrUnknownHost, http.StatusMisdirectedRequest, "misdirected"},
+	{access.ErrUnknownHost, http.StatusMisdirectedRequest, "misdirected"},
 	{errMethodNotAllowed, http.StatusMethodNotAllowed, "method_not_allowed"},
 }
 

@@ -15,7 +15,7 @@ import (
 
 	"github.com/cespare/xxhash/v2"
 
-	"github.com/skshohagmiah/clusterkit/internal/auth/httpauth"
+	"github.com/skshohagmiah/clusterkit/internal/auth/access"
 	"github.com/skshohagmiah/clusterkit/replica/internal/combiner"
 	"github.com/skshohagmiah/clusterkit/replica/internal/policy"
 	"github.com/skshohagmiah/clusterkit/replica/internal/protocol"
@@ -35,7 +35,7 @@ func (t *Table) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 }
 
 func (t *Table) serve(w http.ResponseWriter, r *http.Request) error {
-	if err := httpauth.CheckHostMark(r); err != nil {
+	if err := access.CheckHostMark(r); err != nil {
 		return err
 	}
 	if err := t.raw.Err(); err != nil {

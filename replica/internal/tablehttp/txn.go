@@ -7,7 +7,7 @@ import (
 	"mime"
 	"net/http"
 
-	"github.com/skshohagmiah/clusterkit/internal/auth/httpauth"
+	"github.com/skshohagmiah/clusterkit/internal/auth/access"
 	"github.com/skshohagmiah/clusterkit/internal/codec"
 	"github.com/skshohagmiah/clusterkit/replica/internal/policy"
 	"github.com/skshohagmiah/clusterkit/replica/internal/protocol"
@@ -76,7 +76,7 @@ func (h *transactionHandler) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 }
 
 func (h *transactionHandler) serve(w http.ResponseWriter, r *http.Request) error {
-	if err := httpauth.CheckHostMark(r); err != nil {
+	if err := access.CheckHostMark(r); err != nil {
 		return err
 	}
 	if r.Method != http.MethodPost {

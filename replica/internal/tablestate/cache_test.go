@@ -10,11 +10,11 @@ import (
 
 	"pgregory.net/rapid"
 
+	"github.com/skshohagmiah/clusterkit/replica/internal/enginetest"
 	"github.com/skshohagmiah/clusterkit/replica/internal/format"
 	"github.com/skshohagmiah/clusterkit/replica/internal/protocol"
 	"github.com/skshohagmiah/clusterkit/replica/internal/replication"
 	"github.com/skshohagmiah/clusterkit/replica/internal/replication/replicationtest"
-	"github.com/skshohagmiah/clusterkit/replica/internal/replog/replogtest"
 	"github.com/skshohagmiah/clusterkit/replica/internal/tablestate/rowcache"
 	"github.com/skshohagmiah/clusterkit/replica/internal/uptime"
 )
@@ -26,7 +26,7 @@ type cachingNode struct {
 }
 
 func newCachingNode(t rapid.TB, cacheBytes int64) *cachingNode {
-	n := &cachingNode{singleNode: newSingleNode(t, "a", replogtest.Topology("a"))}
+	n := &cachingNode{singleNode: newSingleNode(t, "a", enginetest.Topology("a"))}
 	n.cache = rowcache.New(cacheBytes)
 	return n
 }

@@ -8,9 +8,9 @@ import (
 
 	"github.com/skshohagmiah/clusterkit/internal/testutil/golden"
 	"github.com/skshohagmiah/clusterkit/internal/topology"
+	"github.com/skshohagmiah/clusterkit/replica/internal/enginetest"
 	"github.com/skshohagmiah/clusterkit/replica/internal/format"
 	"github.com/skshohagmiah/clusterkit/replica/internal/kv"
-	"github.com/skshohagmiah/clusterkit/replica/internal/kv/kvtest"
 	"github.com/skshohagmiah/clusterkit/replica/internal/protocol"
 	"github.com/skshohagmiah/clusterkit/replica/internal/replog"
 )
@@ -134,7 +134,7 @@ func TestPurge_PassesKeysOfEveryOtherKind(t *testing.T) {
 			continue
 		}
 		dropped := append(format.AppendKeyPrefix(nil, 1, format.KindData), format.QualifiedName("t", "a")...)
-		store := kvtest.Store{}
+		store := enginetest.Store{}
 		store.Set(format.AppendKeyPrefix(nil, 0, kind), nil)
 		store.Set(format.ExpiryKey(dropped, 1), nil)
 		page := &purgeLookup{

@@ -5,9 +5,9 @@ import (
 	"testing"
 	"time"
 
+	"github.com/skshohagmiah/clusterkit/replica/internal/enginetest"
 	"github.com/skshohagmiah/clusterkit/replica/internal/format"
 	"github.com/skshohagmiah/clusterkit/replica/internal/protocol"
-	"github.com/skshohagmiah/clusterkit/replica/internal/replog/replogtest"
 	"github.com/skshohagmiah/clusterkit/replica/internal/uptime"
 )
 
@@ -24,7 +24,7 @@ var (
 
 // newTokenNode returns a primary without followers that has applied putToken.
 func newTokenNode(t *testing.T) *singleNode {
-	n := newSingleNode(t, "a", replogtest.Topology("a"))
+	n := newSingleNode(t, "a", enginetest.Topology("a"))
 	n.SetWallTime(loginTime)
 	n.submit(writeRequest(protocol.Call{}, putToken))
 	return n

@@ -12,9 +12,9 @@ import (
 	"pgregory.net/rapid"
 
 	"github.com/skshohagmiah/clusterkit/internal/testutil/golden"
+	"github.com/skshohagmiah/clusterkit/replica/internal/enginetest"
 	"github.com/skshohagmiah/clusterkit/replica/internal/protocol"
 	"github.com/skshohagmiah/clusterkit/replica/internal/replog"
-	"github.com/skshohagmiah/clusterkit/replica/internal/replog/replogtest"
 )
 
 func TestEntriesAndStorage_MatchTheGoldenFiles(t *testing.T) {
@@ -70,7 +70,7 @@ func TestWriteSize_BoundsTheEntry(t *testing.T) {
 			w.Mutations = append(w.Mutations, m)
 		}
 
-		cluster := replogtest.Topology("a")
+		cluster := enginetest.Topology("a")
 		cluster.Offsets.Revision = 1 << 63
 		n := newSingleNode(t, "a", cluster)
 		n.AdvanceClocks(1 << 62)

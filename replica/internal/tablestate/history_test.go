@@ -4,9 +4,9 @@ import (
 	"testing"
 
 	"github.com/skshohagmiah/clusterkit/internal/topology"
+	"github.com/skshohagmiah/clusterkit/replica/internal/enginetest"
 	"github.com/skshohagmiah/clusterkit/replica/internal/protocol"
 	"github.com/skshohagmiah/clusterkit/replica/internal/replog"
-	"github.com/skshohagmiah/clusterkit/replica/internal/replog/replogtest"
 	"github.com/skshohagmiah/clusterkit/replica/internal/uptime"
 )
 
@@ -29,7 +29,7 @@ func TestChanges_AfterRecentPositionOmitOlderOnes(t *testing.T) {
 func TestPrefixWatch_StartsOverAfterAnAcceptedLoss(t *testing.T) {
 	n := newSampleNode(t)
 	setDiscarding := func(discarding bool) {
-		next := replogtest.Topology("a")
+		next := enginetest.Topology("a")
 		next.Version = n.Topology().Version + 1
 		next.Partitions[0].Epoch = 2
 		next.Partitions[0].DiscardEpoch = 2

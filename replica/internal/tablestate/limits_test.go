@@ -5,8 +5,8 @@ import (
 	"fmt"
 	"testing"
 
+	"github.com/skshohagmiah/clusterkit/replica/internal/enginetest"
 	"github.com/skshohagmiah/clusterkit/replica/internal/kv"
-	"github.com/skshohagmiah/clusterkit/replica/internal/kv/kvtest"
 	"github.com/skshohagmiah/clusterkit/replica/internal/protocol"
 	"github.com/skshohagmiah/clusterkit/replica/internal/replog"
 	"github.com/skshohagmiah/clusterkit/replica/internal/tablestate/locks"
@@ -86,7 +86,7 @@ func TestPrefixWatch_MayLagByTheLogAndTheHistory(t *testing.T) {
 }
 
 // failingStore fails every scan.
-type failingStore struct{ kvtest.Store }
+type failingStore struct{ enginetest.Store }
 
 func (failingStore) NewIterator(kv.Span) (kv.Iterator, error) {
 	return nil, errors.New("the lookup has read storage")

@@ -9,8 +9,8 @@ import (
 
 	"pgregory.net/rapid"
 
+	"github.com/skshohagmiah/clusterkit/replica/internal/enginetest"
 	"github.com/skshohagmiah/clusterkit/replica/internal/format"
-	"github.com/skshohagmiah/clusterkit/replica/internal/kv/kvtest"
 	"github.com/skshohagmiah/clusterkit/replica/internal/protocol"
 	"github.com/skshohagmiah/clusterkit/ring"
 )
@@ -44,7 +44,7 @@ func TestScanLookup_PagesAgreeWithASortedModel(t *testing.T) {
 			Limit: rapid.IntRange(1, 20).Draw(t, "limit"), KeysOnly: rapid.Bool().Draw(t, "keysOnly"),
 		}
 		state := format.AppliedState{Revision: 9}
-		store := kvtest.Store{string(l.StateKey(partition)): state.Encode()}
+		store := enginetest.Store{string(l.StateKey(partition)): state.Encode()}
 		model := make(map[string]format.Record)
 		for i, name := range rapid.SliceOfN(names, 20, 80).Draw(t, "names") {
 			r := format.Record{Revision: uint64(i + 1), Value: bytes.Repeat([]byte{byte(i + 1)}, sizes.Draw(t, "size"))}

@@ -7,11 +7,10 @@ import (
 	"pgregory.net/rapid"
 
 	"github.com/skshohagmiah/clusterkit/internal/topology"
-	"github.com/skshohagmiah/clusterkit/replica/internal/kv/kvtest"
+	"github.com/skshohagmiah/clusterkit/replica/internal/enginetest"
 	"github.com/skshohagmiah/clusterkit/replica/internal/protocol"
 	"github.com/skshohagmiah/clusterkit/replica/internal/replication"
 	"github.com/skshohagmiah/clusterkit/replica/internal/replication/replicationtest"
-	"github.com/skshohagmiah/clusterkit/replica/internal/replog/replogtest"
 	"github.com/skshohagmiah/clusterkit/replica/internal/uptime"
 	"github.com/skshohagmiah/clusterkit/ring"
 )
@@ -49,7 +48,7 @@ func (n *singleNode) TakeEffects() effects {
 // newSingleNode connects the two halves as package engine does, which these tests cannot import.
 func newSingleNode(t rapid.TB, id string, cluster *topology.Topology) *singleNode {
 	clock := new(uptime.Clock)
-	n := &singleNode{t: t, disk: replicationtest.Disk{Store: kvtest.Store{}}, completions: make(map[*Operation]int)}
+	n := &singleNode{t: t, disk: replicationtest.Disk{Store: enginetest.Store{}}, completions: make(map[*Operation]int)}
 	n.Node = replication.New(replicationtest.Config(id), clock)
 	n.Evaluator = New(Config{QueueBytes: 1 << 20}, n.Node, clock)
 	n.SetHash(ring.XXHash64)
@@ -114,7 +113,7 @@ func sampleWrites() []protocol.Request {
 
 // newSampleNode returns a primary without followers that has applied sampleWrites.
 func newSampleNode(t testing.TB) *singleNode {
-	n := newSingleNode(t, "a", replogtest.Topology("a"))
+	n := newSingleNode(t, "a", enginetest.Topology("a"))
 	n.Advance(time.Millisecond)
 	for _, request := range sampleWrites() {
 		if op := n.submit(request); n.completions[op] != 1 || op.Response.Status != protocol.StatusOK {
@@ -127,7 +126,7 @@ func newSampleNode(t testing.TB) *singleNode {
 // newCutOffPrimary returns a primary that has replicated the first of sampleWrites to a follower. The follower receives
 // nothing from then on.
 func newCutOffPrimary(t testing.TB) *singleNode {
-	cluster := replogtest.Topology("a", "b")
+	cluster := enginetest.Topology("a", "b")
 	primary := newSingleNode(t, "a", cluster)
 	follower := newSingleNode(t, "b", cluster)
 	send := func(from, to *singleNode) {

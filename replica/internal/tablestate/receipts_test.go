@@ -3,13 +3,13 @@ package tablestate
 import (
 	"testing"
 
+	"github.com/skshohagmiah/clusterkit/replica/internal/enginetest"
 	"github.com/skshohagmiah/clusterkit/replica/internal/protocol"
 	"github.com/skshohagmiah/clusterkit/replica/internal/replog"
-	"github.com/skshohagmiah/clusterkit/replica/internal/replog/replogtest"
 )
 
 func TestRetry_IsRecognizedAfterLargeEntriesAreTrimmed(t *testing.T) {
-	n := newSingleNode(t, "a", replogtest.Topology("a"))
+	n := newSingleNode(t, "a", enginetest.Topology("a"))
 	since := n.Node.Status().Partitions[0].Applied
 	write := func(id byte, attempt int, result string) protocol.Response {
 		call := protocol.Call{ID: protocol.CallID{id}, Attempt: attempt, Result: []byte(result)}
@@ -38,7 +38,7 @@ func TestRetry_IsRecognizedAfterLargeEntriesAreTrimmed(t *testing.T) {
 }
 
 func TestRetries_WorkAgainAfterTooManyHadNoEffect(t *testing.T) {
-	n := newSingleNode(t, "a", replogtest.Topology("a"))
+	n := newSingleNode(t, "a", enginetest.Topology("a"))
 	applied := func() replog.Position { return n.Node.Status().Partitions[0].Applied }
 	callID := func(i int) protocol.CallID { return protocol.CallID{byte(i), byte(i >> 8), byte(i >> 16)} }
 	put := func(id, attempt int, since replog.Position) protocol.Status {

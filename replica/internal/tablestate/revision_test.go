@@ -5,12 +5,12 @@ import (
 
 	"github.com/skshohagmiah/clusterkit/internal/topology"
 	"github.com/skshohagmiah/clusterkit/raftstore/fsm"
+	"github.com/skshohagmiah/clusterkit/replica/internal/enginetest"
 	"github.com/skshohagmiah/clusterkit/replica/internal/protocol"
-	"github.com/skshohagmiah/clusterkit/replica/internal/replog/replogtest"
 )
 
 func TestRevisions_StayBelowTheNextEpoch(t *testing.T) {
-	cluster := replogtest.Topology("a")
+	cluster := enginetest.Topology("a")
 	cluster.Offsets = topology.Offsets{Epoch: 1, Revision: 1 << 60}
 	n := newSingleNode(t, "a", cluster)
 	limit, _ := fsm.RevisionRange(cluster.Offsets, 2)

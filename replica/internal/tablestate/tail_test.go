@@ -8,9 +8,9 @@ import (
 	"time"
 
 	"github.com/skshohagmiah/clusterkit/internal/topology"
+	"github.com/skshohagmiah/clusterkit/replica/internal/enginetest"
 	"github.com/skshohagmiah/clusterkit/replica/internal/protocol"
 	"github.com/skshohagmiah/clusterkit/replica/internal/replog"
-	"github.com/skshohagmiah/clusterkit/replica/internal/replog/replogtest"
 	"github.com/skshohagmiah/clusterkit/replica/internal/wire"
 )
 
@@ -194,7 +194,7 @@ func TestReadLog_NamesEachGap(t *testing.T) {
 type replicatedPair struct{ primary, follower *singleNode }
 
 func newReplicatedPair(t *testing.T) replicatedPair {
-	cluster := replogtest.Topology("a", "b")
+	cluster := enginetest.Topology("a", "b")
 	pair := replicatedPair{primary: newSingleNode(t, "a", cluster), follower: newSingleNode(t, "b", cluster)}
 	pair.exchange()
 	return pair

@@ -9,10 +9,9 @@ import (
 
 	"pgregory.net/rapid"
 
+	"github.com/skshohagmiah/clusterkit/replica/internal/enginetest"
 	"github.com/skshohagmiah/clusterkit/replica/internal/format"
-	"github.com/skshohagmiah/clusterkit/replica/internal/kv/kvtest"
 	"github.com/skshohagmiah/clusterkit/replica/internal/replog"
-	"github.com/skshohagmiah/clusterkit/replica/internal/replog/replogtest"
 	"github.com/skshohagmiah/clusterkit/replica/internal/uptime"
 )
 
@@ -63,7 +62,7 @@ type cluster struct {
 	t       rapid.TB
 	clock   uptime.Clock
 	disk    disk
-	store   kvtest.Store
+	store   enginetest.Store
 	log     *Log
 	tracker *Tracker
 	link    *Link
@@ -85,7 +84,7 @@ func (*cluster) IsPrompt() bool       { return false }
 
 // newCluster returns a cluster in which node-3 has all entries, and the log in memory is full.
 func newCluster(t rapid.TB) *cluster {
-	c := &cluster{t: t, disk: disk{files: make(map[uint64][]byte)}, store: kvtest.Store{}}
+	c := &cluster{t: t, disk: disk{files: make(map[uint64][]byte)}, store: enginetest.Store{}}
 	config := Config{PieceBytes: entriesPerPiece * kB, WindowBytes: windowBytes, MaxUnwrittenBytes: 50 * kB}
 	c.log = NewLog(config, Env{
 		Clock:             &c.clock,
@@ -95,9 +94,9 @@ func newCluster(t rapid.TB) *cluster {
 		SnapshotPreferred: func(int) { c.snapshotsPreferred++ },
 	})
 	c.log.SetSpace(1<<30, 1<<30)
-	view := replogtest.View("node-3")
+	view := enginetest.View("node-3")
 	view.Members[0].InSync = false
-	c.primary = replogtest.NewPrimary(view)
+	c.primary = enginetest.NewPrimary(view)
 	c.follower = c.primary.Followers()[0]
 	c.node3 = replog.New(replog.Log{}, 0)
 	c.node3.SetView(replog.View{Epoch: 1, Session: 1})
@@ -123,7 +122,7 @@ func (c *cluster) write(entries int) {
 	for range entries {
 		c.primary.Propose(entryData(memory.Last().Index + 1))
 	}
-	replogtest.Commit(c.primary)
+	enginetest.Commit(c.primary)
 	if last := memory.Last().Index; last > entriesInMemory {
 		c.tail.Keep(last-entriesInMemory, c.copy.NeededAfter())
 		c.primary.Trim(last - entriesInMemory)
@@ -179,7 +178,7 @@ func (c *cluster) deliver(message replog.Append) {
 		}
 	}
 	rejection := c.node3.HandleAppend(&message)
-	replogtest.Store(c.node3)
+	enginetest.StoreLog(c.node3)
 	ack := c.node3.Ack()
 	ack.Rejection = rejection
 	c.primary.HandleAck(c.follower, &ack)

@@ -5,8 +5,8 @@ import (
 	"time"
 
 	"github.com/skshohagmiah/clusterkit/internal/topology"
+	"github.com/skshohagmiah/clusterkit/replica/internal/enginetest"
 	"github.com/skshohagmiah/clusterkit/replica/internal/replog"
-	"github.com/skshohagmiah/clusterkit/replica/internal/replog/replogtest"
 	"github.com/skshohagmiah/clusterkit/replica/internal/uptime"
 )
 
@@ -90,7 +90,7 @@ func TestLink_SendsNothingToAPausedOrRemovedCopy(t *testing.T) {
 
 func TestWindow_IsSharedByTheCopiesToANode(t *testing.T) {
 	c := newCluster(t)
-	cluster := replogtest.Topology("node-1", "node-3")
+	cluster := enginetest.Topology("node-1", "node-3")
 	lagging := cluster.Partitions[0]
 	lagging.Replicas[1].State = topology.ReplicaLagging
 	foreign := &topology.Partition{Primary: "node-2", Replicas: lagging.Replicas}
@@ -103,7 +103,7 @@ func TestWindow_IsSharedByTheCopiesToANode(t *testing.T) {
 	if c.primary.Require(c.follower); c.copy.Window() != windowBytes {
 		t.Errorf("a follower that commits wait for has a window of %d bytes", c.copy.Window())
 	}
-	if c.tracker.SetTopology(replogtest.Topology("node-1"), "node-1"); len(c.tracker.links) != 0 {
+	if c.tracker.SetTopology(enginetest.Topology("node-1"), "node-1"); len(c.tracker.links) != 0 {
 		t.Error("the tracker remembers a node that has left")
 	}
 }

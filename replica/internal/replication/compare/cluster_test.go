@@ -6,11 +6,10 @@ import (
 	"time"
 
 	"github.com/skshohagmiah/clusterkit/internal/topology"
+	"github.com/skshohagmiah/clusterkit/replica/internal/enginetest"
 	"github.com/skshohagmiah/clusterkit/replica/internal/format"
 	"github.com/skshohagmiah/clusterkit/replica/internal/kv"
-	"github.com/skshohagmiah/clusterkit/replica/internal/kv/kvtest"
 	"github.com/skshohagmiah/clusterkit/replica/internal/replog"
-	"github.com/skshohagmiah/clusterkit/replica/internal/replog/replogtest"
 	"github.com/skshohagmiah/clusterkit/replica/internal/uptime"
 	"github.com/skshohagmiah/clusterkit/replica/internal/wire"
 )
@@ -34,7 +33,7 @@ type cluster struct {
 type node struct {
 	*Partition
 	id      string
-	store   kvtest.Store
+	store   enginetest.Store
 	applied format.AppliedState
 
 	isInactive, isApplying, isDamaged, isCutOff bool
@@ -54,14 +53,14 @@ func (n *node) IsOpenPrimary() bool           { return n.log.IsPrimary() }
 func key(name string) []byte { return format.DataKey(0, "t", name) }
 
 func newCluster(t *testing.T) *cluster {
-	c := &cluster{t: t, topology: replogtest.Topology("node-1", "node-2", "node-3")}
+	c := &cluster{t: t, topology: enginetest.Topology("node-1", "node-2", "node-3")}
 	c.node1, c.node2, c.node3 = c.newNode("node-1"), c.newNode("node-2"), c.newNode("node-3")
-	c.node1.log.SetView(replogtest.View("node-2", "node-3"))
+	c.node1.log.SetView(enginetest.View("node-2", "node-3"))
 	return c
 }
 
 func (c *cluster) newNode(id string) *node {
-	n := &node{id: id, store: kvtest.Store{}}
+	n := &node{id: id, store: enginetest.Store{}}
 	for _, name := range []string{"a", "b", "c", "d"} {
 		n.store.Set(key(name), []byte("value"))
 	}

@@ -8,10 +8,9 @@ import (
 	"testing"
 
 	"github.com/skshohagmiah/clusterkit/internal/topology"
+	"github.com/skshohagmiah/clusterkit/replica/internal/enginetest"
 	"github.com/skshohagmiah/clusterkit/replica/internal/kv"
-	"github.com/skshohagmiah/clusterkit/replica/internal/kv/kvtest"
 	"github.com/skshohagmiah/clusterkit/replica/internal/replog"
-	"github.com/skshohagmiah/clusterkit/replica/internal/replog/replogtest"
 	"github.com/skshohagmiah/clusterkit/replica/internal/uptime"
 	"github.com/skshohagmiah/clusterkit/replica/internal/wire"
 )
@@ -67,10 +66,10 @@ func TestComparison_OutvotesAFlippedBit(t *testing.T) {
 
 func TestComparison_ReplacesOnlyTheWrongRange(t *testing.T) {
 	twoKeys := 2 * (len(key("a")) + len("value") + checksumKeyCost)
-	for name, corrupt := range map[string]func(kvtest.Store){
-		"wrong value": func(s kvtest.Store) { s.Set(key("d"), []byte("wrong")) },
-		"wrong key":   func(s kvtest.Store) { s.Delete(key("c")); s.Set(key("cc"), []byte("value")) },
-		"missing key": func(s kvtest.Store) { s.Delete(key("c")) },
+	for name, corrupt := range map[string]func(enginetest.Store){
+		"wrong value": func(s enginetest.Store) { s.Set(key("d"), []byte("wrong")) },
+		"wrong key":   func(s enginetest.Store) { s.Delete(key("c")); s.Set(key("cc"), []byte("value")) },
+		"missing key": func(s enginetest.Store) { s.Delete(key("c")) },
 	} {
 		t.Run(name, func(t *testing.T) {
 			c := newCluster(t)
@@ -151,7 +150,7 @@ func TestComparison_EndsWithoutAVerdict(t *testing.T) {
 		reason string
 	}{
 		"the role ends":     {func(c *cluster) { c.node1.PrimaryStopped() }, reasonNotPrimary},
-		"a follower leaves": {func(c *cluster) { c.node1.log.SetView(replogtest.View("node-2")) }, "have changed"},
+		"a follower leaves": {func(c *cluster) { c.node1.log.SetView(enginetest.View("node-2")) }, "have changed"},
 		"a later epoch":     {func(c *cluster) { c.node2.log.SetView(replog.View{Epoch: 2, Session: 1}) }, "node-2"},
 		"applied too much":  {func(c *cluster) { c.node2.setApplied(901); c.node2.Continue() }, "node-2"},
 		"storage is behind": {func(c *cluster) { c.node2.applied.Index = 900; c.node2.Continue() }, "node-2"},
@@ -193,7 +192,7 @@ func TestComparison_TimesOutAfterALostMessage(t *testing.T) {
 
 func TestComparison_WaitsWhileALaggingFollowerApproaches(t *testing.T) {
 	c := newCluster(t)
-	view := replogtest.View("node-2", "node-3")
+	view := enginetest.View("node-2", "node-3")
 	view.Members[1].InSync = false
 	c.node1.log.SetView(view)
 	c.topology.Partitions[0].Replicas[2].State = topology.ReplicaLagging

@@ -10,12 +10,11 @@ import (
 	"pgregory.net/rapid"
 
 	"github.com/skshohagmiah/clusterkit/internal/topology"
+	"github.com/skshohagmiah/clusterkit/replica/internal/enginetest"
 	"github.com/skshohagmiah/clusterkit/replica/internal/format"
 	"github.com/skshohagmiah/clusterkit/replica/internal/kv"
-	"github.com/skshohagmiah/clusterkit/replica/internal/kv/kvtest"
 	"github.com/skshohagmiah/clusterkit/replica/internal/protocol"
 	"github.com/skshohagmiah/clusterkit/replica/internal/replog"
-	"github.com/skshohagmiah/clusterkit/replica/internal/replog/replogtest"
 	"github.com/skshohagmiah/clusterkit/replica/internal/uptime"
 	"github.com/skshohagmiah/clusterkit/replica/internal/wire"
 )
@@ -53,7 +52,7 @@ type node struct {
 	id      string
 	log     replog.Log
 	applied format.AppliedState
-	store   kvtest.Store
+	store   enginetest.Store
 	// badBlocks are the keys that storage cannot read, whether or not the repairer knows.
 	badBlocks format.SpanSet
 
@@ -93,7 +92,7 @@ const firstIndex = 860
 
 // newCluster returns three replicas that have applied entry 890.
 func newCluster(t rapid.TB) *cluster {
-	c := &cluster{t: t, layout: layout, topology: replogtest.Topology("node-1", "node-2", "node-3")}
+	c := &cluster{t: t, layout: layout, topology: enginetest.Topology("node-1", "node-2", "node-3")}
 	c.node1, c.node2, c.node3 = c.newNode("node-1"), c.newNode("node-2"), c.newNode("node-3")
 	return c
 }
@@ -102,7 +101,7 @@ func (c *cluster) nodes() []*node { return []*node{c.node1, c.node2, c.node3} }
 
 func (c *cluster) newNode(id string) *node {
 	start := replog.Position{Epoch: 1, Index: firstIndex}
-	n := &node{cluster: c, id: id, log: replog.NewLog(start), store: kvtest.Store{}}
+	n := &node{cluster: c, id: id, log: replog.NewLog(start), store: enginetest.Store{}}
 	n.applied.Position = start
 	n.Partition = New(Config{NodeID: id, PieceBytes: 100}, Env{
 		Cluster: c,
@@ -263,7 +262,7 @@ func (c *cluster) fetch(source *node) {
 // wantExact checks that all keys outside the node's damage are the result of the entries that it has applied.
 func (n *node) wantExact() {
 	n.cluster.t.Helper()
-	want, got := kvtest.Store{string(layout.StateKey(0)): n.applied.Encode()}, maps.Clone(n.store)
+	want, got := enginetest.Store{string(layout.StateKey(0)): n.applied.Encode()}, maps.Clone(n.store)
 	for index := uint64(firstIndex + 1); index <= n.applied.Index; index++ {
 		n.cluster.must(format.ApplyEntry(want, layout.Span(0), entryData(index)))
 	}

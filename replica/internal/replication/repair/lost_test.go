@@ -5,9 +5,9 @@ import (
 	"time"
 
 	"github.com/skshohagmiah/clusterkit/internal/topology"
+	"github.com/skshohagmiah/clusterkit/replica/internal/enginetest"
 	"github.com/skshohagmiah/clusterkit/replica/internal/format"
 	"github.com/skshohagmiah/clusterkit/replica/internal/kv"
-	"github.com/skshohagmiah/clusterkit/replica/internal/replog/replogtest"
 	"github.com/skshohagmiah/clusterkit/replica/internal/uptime"
 )
 
@@ -28,7 +28,7 @@ func newLostCluster(t *testing.T) *cluster {
 // acceptLoss does step 1 of a discard.
 func (c *cluster) acceptLoss() {
 	previous := c.topology
-	c.topology = replogtest.Topology("node-1", "node-2", "node-3")
+	c.topology = enginetest.Topology("node-1", "node-2", "node-3")
 	p := c.topology.Partitions[0]
 	p.Epoch = previous.Partitions[0].Epoch + 1
 	p.DiscardEpoch, p.PreviousDiscardEpoch = p.Epoch, previous.Partitions[0].DiscardEpoch

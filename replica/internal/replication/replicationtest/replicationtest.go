@@ -4,7 +4,7 @@ package replicationtest
 import (
 	"time"
 
-	"github.com/skshohagmiah/clusterkit/replica/internal/kv/kvtest"
+	"github.com/skshohagmiah/clusterkit/replica/internal/enginetest"
 	"github.com/skshohagmiah/clusterkit/replica/internal/replication"
 )
 
@@ -23,7 +23,7 @@ func Config(node string) replication.Config {
 type Disk struct {
 	// Log has the encoded batches, oldest first.
 	Log   [][]byte
-	Store kvtest.Store
+	Store enginetest.Store
 }
 
 // Work runs the lookups, and then writes at most one log batch and one storage batch. It reports whether there was any

@@ -8,7 +8,7 @@ import (
 
 	"pgregory.net/rapid"
 
-	"github.com/skshohagmiah/clusterkit/replica/internal/replog/replogtest"
+	"github.com/skshohagmiah/clusterkit/replica/internal/enginetest"
 	"github.com/skshohagmiah/clusterkit/replica/internal/uptime"
 )
 
@@ -37,7 +37,7 @@ func newNode(t rapid.TB, busyCallers int) *node {
 		},
 	})
 	for i, follower := range []string{"node-2", "node-3"} {
-		n.partitions = append(n.partitions, n.AddPrimary(i, replogtest.NewPrimary(replogtest.View(follower))))
+		n.partitions = append(n.partitions, n.AddPrimary(i, enginetest.NewPrimary(enginetest.View(follower))))
 		n.partitions[i].Update(true)
 	}
 	n.SetCPUUtilization(0.9)
@@ -82,7 +82,7 @@ func (n *node) commit(partition int) {
 	p := n.partitions[partition]
 	p.replica.MarkWritten(p.Released())
 	p.replica.MarkStored()
-	replogtest.Acknowledge(p.replica, p.replica.Followers()[0], p.Released())
+	enginetest.Acknowledge(p.replica, p.replica.Followers()[0], p.Released())
 	p.Update(false)
 }
 
@@ -174,10 +174,10 @@ func TestRound_WaitsForThePreviousOne(t *testing.T) {
 			n := newPendingNode(t)
 			p := n.partitions[0]
 			if test.ownStored {
-				replogtest.Store(p.replica)
+				enginetest.StoreLog(p.replica)
 			}
 			if test.followerStored {
-				replogtest.Acknowledge(p.replica, p.replica.Followers()[0], p.Released())
+				enginetest.Acknowledge(p.replica, p.replica.Followers()[0], p.Released())
 			}
 			n.propose(test.partition, 20)
 			n.wantWait(test.want)
@@ -187,8 +187,8 @@ func TestRound_WaitsForThePreviousOne(t *testing.T) {
 
 func TestRound_DoesNotWaitForALearner(t *testing.T) {
 	n := newPendingNode(t)
-	replogtest.Store(n.partitions[0].replica)
-	view := replogtest.View("node-2") // Node-2 has not stored the round of partition 0.
+	enginetest.StoreLog(n.partitions[0].replica)
+	view := enginetest.View("node-2") // Node-2 has not stored the round of partition 0.
 	view.Members[0].InSync = false
 	n.partitions[1].replica.SetView(view)
 	n.propose(1, 20)
