@@ -9,7 +9,7 @@ import (
 
 	"github.com/skshohagmiah/clusterkit/hooks/inflight"
 	"github.com/skshohagmiah/clusterkit/internal/attach"
-	"github.com/skshohagmiah/clusterkit/internal/util/sanitize"
+	"github.com/skshohagmiah/clusterkit/internal/util/textcheck"
 )
 
 // Run runs the node and the application's HTTP server until ctx is done, and then stops both, so that a rolling
@@ -33,7 +33,7 @@ import (
 // because the other nodes take over regardless. If Start, the node or the server fails, Run stops the rest and returns
 // that error. ErrInvalid names a setting to change, and ErrStopped means that the node had stopped before the call.
 func (c *ClusterKit) Run(ctx context.Context, server *http.Server, options ...WorkloadOption) error {
-	return sanitize.Error(c.node.Run(ctx, server, requestGrace("Run", options)))
+	return textcheck.EscapeError(c.node.Run(ctx, server, requestGrace("Run", options)))
 }
 
 // Serve runs the application's HTTP server on l, with the node's TLS settings, until the node stops it gracefully.
