@@ -279,10 +279,6 @@ func TestOptionsFromEnv_SetsFields(t *testing.T) {
 			[]string{"INITIAL_MEMBERS=n=10.0.0.1:80,\n m=fd00::6:80", "BOOTSTRAP_EXPECT=2"},
 			Options{InitialMembers: []string{"n=10.0.0.1:80", "m=[fd00::6]:80"}, BootstrapExpect: 2},
 		},
-		"sequential start": {
-			[]string{"INITIAL_MEMBERS=n=10.0.0.1:80", "SEQUENTIAL_START=true"},
-			Options{InitialMembers: []string{"n=10.0.0.1:80"}, SequentialStart: true},
-		},
 		"bind": {
 			[]string{"HTTP_BIND_ADDR=:1", "RAFT_BIND_ADDR=:2", "GOSSIP_BIND_ADDR=:3", "INSECURE=true"},
 			Options{Bind: Bind{":1", ":2", ":3"}, Security: Security{Insecure: true}},
@@ -348,7 +344,7 @@ func TestOptionsFromEnv_NamesEveryBadVariable(t *testing.T) {
 		"RAFT_BIND_ADDR=2", "GOSSIP_BIND_ADDR=3", "BOOTSTRAP=maybe", "INITIAL_MEMBERS=a:1", "BOOTSTRAP_EXPECT=0",
 		"NODE_NAME=" + long, "ZONE=" + long, "WEIGHT=99999999", "FORWARD_ONLY=y", "NON_VOTER=y", "WITHDRAW=-1s",
 		"LOG_LEVEL=loud", "CLUSTER_NAME=" + long, "PARTITION_COUNT=99999", "REPLICATION_FACTOR=99", "HASH=crc",
-		"ROLE_CHANGE_TIMEOUT=1ms", "CLUSTER_SECRET=s3cret", "SEQUENTIAL_START=y", "CRASH_LINKS_OFF=y",
+		"ROLE_CHANGE_TIMEOUT=1ms", "CLUSTER_SECRET=s3cret", "CRASH_LINKS_OFF=y",
 		"MIN_LEASE=1h", "TLS_CA=missing", "TLS_CERT=missing", "TLS_KEY=s3cret", "TLS_DOMAIN=a b",
 		"TLS_HTTP=yes", "GOSSIP_KEYS=s3cret!", "AUTH_TOKEN=s3cret", "AUTH_READS=y", "INSECURE=y", "ALLOWED_CIDRS=10",
 		`ROLES=[{"name":"app","tokens":["s3cret"]}]`, `CLIENT_LIMITS={"bytes":1}`, "TOTAL_CLIENT_LIMITS=5",

@@ -40,7 +40,6 @@ import (
 //	JOIN_ADDR            JoinAddr                    10.0.0.6:8080,10.0.0.7:8080, also with INITIAL_MEMBERS
 //	BOOTSTRAP            Bootstrap                   true
 //	INITIAL_MEMBERS      InitialMembers              a=db-a:8080,b=db-b:8080,c=db-c:8080
-//	SEQUENTIAL_START     SequentialStart             true
 //	BOOTSTRAP_EXPECT     BootstrapExpect             3
 //	DATA_DIR             DataDir                     /data
 //	ZONE                 Zone                        eu-west-1a
@@ -141,7 +140,6 @@ func envVariables(o *Options, files *TLS) []envVariable {
 		{"JOIN_ADDR", "JoinAddr", into(&o.JoinAddr, parseJoinAddr)},
 		{"BOOTSTRAP", "Bootstrap", into(&o.Bootstrap, parseBool)},
 		{"INITIAL_MEMBERS", "InitialMembers", into(&o.InitialMembers, listOf(parseMember))},
-		{"SEQUENTIAL_START", "SequentialStart", into(&o.SequentialStart, parseBool)},
 		{"BOOTSTRAP_EXPECT", "BootstrapExpect", into(&o.BootstrapExpect, parseCount)},
 		{"DATA_DIR", "DataDir", into(&o.DataDir, parseText)},
 		{"ZONE", "Zone", into(&o.Zone, parseText)},

@@ -889,7 +889,7 @@ paths:
   /ready:
     get:
       summary: "Readiness: the node is a member, knows the leader, has all its replicas in sync, and holds a lease"
-      description: A node with a new DataDir also waits until an old node may stop. The check replicas_in_sync counts the partitions that still need a copy. With SequentialStart, a starting node that reaches no quorum responds with 200, although it cannot serve.
+      description: A node with a new DataDir also waits until an old node may stop. The check replicas_in_sync counts the partitions that still need a copy.
       responses:
         "200": {description: All checks pass, content: {application/json: {schema: {$ref: "#/components/schemas/Ready"}}}}
         "503": {description: At least one check fails, content: {application/json: {schema: {$ref: "#/components/schemas/Ready"}}}}

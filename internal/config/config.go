@@ -264,9 +264,6 @@ func (c *Config) setBootstrap(reject rejectFunc) {
 	if c.Bootstrap && c.JoinAddr != "" {
 		reject("Bootstrap and JoinAddr exclude each other: either create a cluster or join one")
 	}
-	if c.SequentialStart && len(c.InitialMembers) == 0 {
-		reject("SequentialStart needs InitialMembers: list the nodes there, or unset it")
-	}
 	for _, text := range c.InitialMembers {
 		id, addr, ok := strings.Cut(text, "=")
 		_, err := parsePort(addr)

@@ -81,7 +81,6 @@ func TestNew_ErrorNamesInvalidField(t *testing.T) {
 		{func(o *Options) { o.AuthReads = true }, "Options.Security.AuthReads needs AuthToken"},
 		{func(o *Options) { o.Profile = "moon" }, "Options.Failover.Profile"},
 		{func(o *Options) { o.InitialMembers = []string{"node-1"} }, "Options.InitialMembers"},
-		{func(o *Options) { o.SequentialStart = true }, "Options.SequentialStart needs InitialMembers"},
 		{func(o *Options) { o.BootstrapExpect, o.JoinAddr = -1, "a:1" }, "Options.BootstrapExpect -1"},
 		{func(o *Options) { o.BootstrapExpect, o.JoinAddr, o.Bootstrap = 3, "a:1", true }, "exclude each other"},
 		{func(o *Options) { o.BootstrapExpect = 3 }, "Options.BootstrapExpect"},

@@ -28,7 +28,6 @@ type Options struct {
 	JoinAddr        string
 	Bootstrap       bool
 	InitialMembers  []string
-	SequentialStart bool
 	BootstrapExpect int
 	DataDir         string
 	Services        map[string]string

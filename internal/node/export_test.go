@@ -41,7 +41,6 @@ var (
 func (n *Node) Options() config.Options  { return n.config.Options }
 func (n *Node) HTTPAddr() string         { return n.httpAddr }
 func (n *Node) Ports() *listen.Ports     { return n.ports }
-func (n *Node) IsIsolated() bool         { return n.Readiness.IsIsolated() }
 func (n *Node) IsLeader() bool           { return n.member.Load().store.IsLeader() }
 func (n *Node) Record() topology.Node    { return n.member.Load().record }
 func (n *Node) Store() *raftstore.Store  { return n.member.Load().store }

@@ -84,9 +84,6 @@ func (n *Node) start() error {
 	}
 	n.logStarted()
 	n.ports.LogBindAddresses()
-	if n.config.SequentialStart {
-		n.startTask("isolation", n.Readiness.WatchIsolation)
-	}
 
 	if permanent, err := n.joinCluster(n.ctx, j); err != nil {
 		if permanent {

@@ -6,50 +6,7 @@ import (
 	"os"
 	"path/filepath"
 	"testing"
-	"time"
-
-	"github.com/skshohagmiah/clusterkit"
-	"github.com/skshohagmiah/clusterkit/internal/topology"
 )
-
-// TestReady_AllowsSequentialStartup checks that each of the InitialMembers becomes ready before the
-// next one starts. Some orchestrators start nodes that way.
-func TestReady_AllowsSequentialStartup(t *testing.T) {
-	run(t, testReadyAllowsSequentialStartup)
-}
-
-func testReadyAllowsSequentialStartup(t *testing.T, c *cluster) {
-	ready := func(node *Node) bool {
-		for _, check := range node.Readiness.Ready() {
-			if !check.OK {
-				return false
-			}
-		}
-		return true
-	}
-	members := []string{"node-1=10.0.0.1:8080", "node-2=10.0.0.2:8080", "node-3=10.0.0.3:8080"}
-	c.configure = func(_ int, o *clusterkit.Options) {
-		o.InitialMembers, o.SequentialStart, o.Bootstrap, o.JoinAddr = members, true, false, ""
-	}
-	var nodes []*Node
-	for i := range members {
-		node := c.add()
-		for began := time.Now(); !ready(node); time.Sleep(100 * time.Millisecond) {
-			if time.Since(began) > waitTimeout {
-				t.Fatalf("node %d did not become ready", i+1)
-			}
-		}
-		nodes = append(nodes, node)
-	}
-	for _, node := range nodes {
-		awaitTopology(t, node, "three nodes", func(topo *topology.Topology) bool {
-			return len(topo.Nodes) == 3 && healthy(topo, 3)
-		})
-	}
-	if nodes[0].IsIsolated() {
-		t.Error("a member still considers itself isolated")
-	}
-}
 
 // A store frees its reserve of disk space in Open. On a full disk, any earlier write would fail the start.
 func TestStart_WritesNothingBeforeStoresOpen(t *testing.T) {

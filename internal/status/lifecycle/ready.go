@@ -38,7 +38,6 @@ type Readiness struct {
 	// RegistrationError is the error of the latest registration attempt, if it was logged as a warning.
 	RegistrationError atomic.Pointer[string]
 
-	isolated  atomic.Bool            // set by WatchIsolation
 	joinError atomic.Pointer[string] // the error of the latest failed join attempt
 	wasReady  atomic.Bool            // true once all checks have passed
 	isLeaving atomic.Bool            // follows IntentLeave, and outlasts the removal of the node's record
@@ -48,15 +47,6 @@ type Readiness struct {
 
 // Ready returns the checks behind GET /ready. The node can serve requests if all of them pass.
 func (r *Readiness) Ready() []ckhttp.Check {
-	if r.IsIsolated() {
-		detail := "too few nodes in InitialMembers can be reached: they may be waiting until this node is ready"
-		if peers := r.Peers(); peers != nil {
-			if wait := peers.QuorumWait(); wait.Needed > 0 {
-				detail += "; " + wait.String()
-			}
-		}
-		return []ckhttp.Check{{Name: "member", OK: true, Detail: detail}}
-	}
 	checks := r.Checks()
 	if allPass(checks) {
 		r.Log.logReady()
@@ -75,9 +65,6 @@ func (r *Readiness) Observe(t *topology.Topology, self *topology.Node) {
 
 // WasReady reports whether all checks of Ready have ever passed.
 func (r *Readiness) WasReady() bool { return r.wasReady.Load() }
-
-// IsIsolated reports whether Ready passes only so that the other nodes can start; see WatchIsolation.
-func (r *Readiness) IsIsolated() bool { return r.isolated.Load() }
 
 // ExpectsCalls reports whether the node has been ready, and is neither leaving nor stopping.
 func (r *Readiness) ExpectsCalls() bool {
@@ -347,48 +334,6 @@ func (r *Readiness) Poll(ctx context.Context) error {
 			r.Ready()
 		}
 		passedBefore = passed
-	}
-	return nil
-}
-
-const (
-	// isolationTimeout is how long a starting node must see too few peers for a quorum to count as isolated.
-	// It finds reachable peers sooner than that.
-	isolationTimeout = 2 * time.Second
-	// leaderlessTimeout is how long a starting node without storage expects the voters that it sees to elect a leader.
-	leaderlessTimeout = 10 * time.Second
-	// isolationPollInterval is how often a starting node checks for peers.
-	isolationPollInterval = 100 * time.Millisecond
-)
-
-// WatchIsolation tracks whether a node with SequentialStart is isolated, until it first becomes a member.
-//
-// A node is isolated if it sees too few peers for a quorum. It then reports itself as ready. An orchestrator may
-// start the next node, or publish a node's DNS name, only after that node is ready. Without this exception, the nodes
-// would deadlock.
-//
-// Nodes without storage give up their votes when they stop. One that has stopped early may thus see all the voters that
-// it remembers, while the only real voter has yet to start. It also counts as isolated if no leader appears.
-func (r *Readiness) WatchIsolation(ctx context.Context) error {
-	isolated := &r.isolated
-	defer isolated.Store(false)
-	started := time.Now()
-	lastSawQuorum := started
-	for wakeup.Sleep(ctx, isolationPollInterval) {
-		if peers := r.Peers(); peers != nil {
-			leader, _ := peers.Store.Leader()
-			if leader != "" && membership.IsRegistered(r.Ownership.Topology(), peers.Self) {
-				return nil
-			}
-			hasStaleVoters := r.Config.Storage == topology.StorageNone && leader == "" &&
-				time.Since(started) >= leaderlessTimeout
-			// An isolated node keeps that status when it sees a quorum. Its DNS name must stay
-			// published until the cluster has formed.
-			if peers.HasLivePeer() && peers.QuorumWait().Needed == 0 && !hasStaleVoters && !isolated.Load() {
-				lastSawQuorum = time.Now()
-			}
-		}
-		isolated.Store(time.Since(lastSawQuorum) >= isolationTimeout)
 	}
 	return nil
 }
