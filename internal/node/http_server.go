@@ -17,6 +17,7 @@ import (
 	"github.com/skshohagmiah/clusterkit/internal/auth/certs"
 	"github.com/skshohagmiah/clusterkit/internal/node/listen"
 	"github.com/skshohagmiah/clusterkit/internal/transport/connlimit"
+	"github.com/skshohagmiah/clusterkit/internal/transport/dial"
 	"github.com/skshohagmiah/clusterkit/internal/transport/netutil"
 )
 
@@ -34,6 +35,9 @@ func (n *Node) serveHTTP() error {
 	switch {
 	case err == nil:
 		boundAddr = listener.Addr().String()
+	case listen.IsUnresolved(err):
+		n.logger.Warn("HTTPAddr does not resolve yet, retrying: "+dial.UnresolvedAdvice,
+			"http_addr", addr, "error", err)
 	case listen.IsAwaitingAddress(err):
 		n.logger.Warn("HTTPAddr is not an address of this machine yet, retrying: behind NAT, set Bind.HTTPAddr",
 			"http_addr", addr, "error", err)

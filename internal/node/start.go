@@ -84,6 +84,7 @@ func (n *Node) start() error {
 	}
 	n.logStarted()
 	n.ports.LogBindAddresses()
+	n.startTask("own names", n.Readiness.WatchOwnNames)
 
 	if permanent, err := n.joinCluster(n.ctx, j); err != nil {
 		if permanent {

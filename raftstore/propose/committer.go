@@ -258,7 +258,7 @@ func (c *Committer) verifyAdvertisedAddr(ctx context.Context, caller peer.Caller
 	}
 	ips, fresh, err := c.Names.Resolve(ctx, host)
 	if err != nil {
-		return fmt.Errorf("resolve it: %w", err)
+		return fmt.Errorf("resolve it: %w (%s)", err, dial.UnresolvedAdvice)
 	}
 	var rejections []error
 	for _, ip := range ips {

@@ -11,13 +11,14 @@ import (
 	"io"
 	"net"
 	"net/http"
-	"net/netip"
 	"slices"
 	"sync"
 
 	ckhttp "github.com/skshohagmiah/clusterkit/http"
 	"github.com/skshohagmiah/clusterkit/internal/auth/certs"
+	"github.com/skshohagmiah/clusterkit/internal/node/listen"
 	"github.com/skshohagmiah/clusterkit/internal/topology"
+	"github.com/skshohagmiah/clusterkit/internal/transport/dial"
 	"github.com/skshohagmiah/clusterkit/internal/transport/peer"
 	"github.com/skshohagmiah/clusterkit/internal/version"
 	"github.com/skshohagmiah/clusterkit/raftstore/fsm"
@@ -134,12 +135,6 @@ func joinErrorPriority(err error) int {
 	return 0
 }
 
-// resolver is implemented by a Network that can resolve host names.
-type resolver interface {
-	// LookupHost returns all addresses of a host.
-	LookupHost(ctx context.Context, host string) ([]netip.Addr, error)
-}
-
 // expandAddrs concurrently applies expandAddr to all addresses.
 func (j *Joiner) expandAddrs(ctx context.Context, addrs []string) []string {
 	expanded := make([][]string, len(addrs))
@@ -155,7 +150,7 @@ func (j *Joiner) expandAddrs(ctx context.Context, addrs []string) []string {
 // it returns addr unchanged, and the dialer resolves the host.
 func (j *Joiner) expandAddr(ctx context.Context, addr string) []string {
 	host, port, err := net.SplitHostPort(addr)
-	hostResolver, canResolve := j.ports.Network.(resolver)
+	hostResolver, canResolve := j.ports.Network.(listen.Resolver)
 	if err != nil || !canResolve || host == "" || net.ParseIP(host) != nil {
 		return []string{addr}
 	}
@@ -236,6 +231,9 @@ func (j *Joiner) fetchJoinInfo(ctx context.Context, addr string) (info ckhttp.Jo
 	}
 	if certs.IsDistrust(err) {
 		return info, j.distrustError(addr, err)
+	}
+	if listen.IsUnresolved(err) {
+		return info, fmt.Errorf("%w (%s)", err, dial.UnresolvedAdvice)
 	}
 	if err != nil {
 		return info, fmt.Errorf("%w (check that this is the HTTPAddr of a running member, that both nodes or neither "+

@@ -85,6 +85,33 @@ func (p *Ports) CheckOwnAddresses() error {
 	return nil
 }
 
+// ResolveOwnNames returns an error if a host name by which the other nodes find this one does not resolve. Such a name
+// is part of an advertised address, or of the node's own entry in InitialMembers.
+func (p *Ports) ResolveOwnNames(ctx context.Context) error {
+	resolver, canResolve := p.Network.(Resolver)
+	if !canResolve {
+		return nil
+	}
+	addrs := []string{p.config.RaftAddr, p.config.GossipAddr, p.config.HTTPAddr}
+	for _, member := range p.config.BootstrapMembers {
+		if member.ID == p.config.NodeID {
+			addrs = append(addrs, member.Addr)
+		}
+	}
+	ctx, cancel := context.WithTimeout(ctx, listenLookupTimeout)
+	defer cancel()
+	for _, addr := range addrs {
+		if !dial.DependsOnDNS(addr) {
+			continue
+		}
+		host, _, _ := net.SplitHostPort(addr)
+		if _, err := resolver.LookupHost(ctx, host); err != nil {
+			return fmt.Errorf("its own name %s does not resolve: %w (%s)", host, err, dial.UnresolvedAdvice)
+		}
+	}
+	return nil
+}
+
 // AdvertisedHTTPAddr returns the address at which other hosts reach the HTTP API. It combines the
 // bound port with the host of HTTPAddr, or with the host of RaftAddr if HTTPAddr is a wildcard.
 func (p *Ports) AdvertisedHTTPAddr(boundAddr string) string {

@@ -18,6 +18,12 @@ import (
 // listenLookupTimeout limits the DNS lookup of a listen address.
 const listenLookupTimeout = 2 * time.Second
 
+// Resolver is implemented by a Network that can resolve host names.
+type Resolver interface {
+	// LookupHost returns all addresses of a host.
+	LookupHost(ctx context.Context, host string) ([]netip.Addr, error)
+}
+
 // hostNetwork is the operating system's network. A node uses it unless Options.Network is set.
 type hostNetwork struct {
 	// names resolves host names, and serves cached results while DNS is unavailable. It is required.
@@ -108,6 +114,11 @@ func peerNetwork(network config.Network, c *config.Config) config.Network {
 // IsAwaitingAddress reports whether waiting could fix an error from opening a socket. The host name may
 // be unknown or point to the node's previous host, or the network interface may not have its address yet.
 func IsAwaitingAddress(err error) bool {
+	return IsUnresolved(err) || errors.Is(err, netutil.ErrAddrUnavailable)
+}
+
+// IsUnresolved reports whether err comes from a failed lookup of a host name.
+func IsUnresolved(err error) bool {
 	_, unresolved := errors.AsType[*net.DNSError](err)
-	return unresolved || errors.Is(err, netutil.ErrAddrUnavailable)
+	return unresolved
 }

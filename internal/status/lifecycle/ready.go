@@ -31,6 +31,8 @@ type Readiness struct {
 	Tracker   *Tracker
 	Ownership *ownership.Manager
 	Tables    func() attach.Tables // returns nil without tables
+	// ResolveOwnNames returns an error if a host name by which the other nodes find this one does not resolve.
+	ResolveOwnNames func(context.Context) error
 	// Peers returns nil until the node has found its cluster. The node sets Log and Identity before that ends.
 	Peers    func() *mesh.Directory
 	Log      *Log
@@ -39,6 +41,7 @@ type Readiness struct {
 	RegistrationError atomic.Pointer[string]
 
 	joinError atomic.Pointer[string] // the error of the latest failed join attempt
+	nameError atomic.Pointer[string] // the latest error of ResolveOwnNames, while WatchOwnNames runs
 	wasReady  atomic.Bool            // true once all checks have passed
 	isLeaving atomic.Bool            // follows IntentLeave, and outlasts the removal of the node's record
 	// lastCopyWait is when this node, having started empty, last found that it has to wait for a copy.
@@ -116,8 +119,14 @@ func (r *Readiness) describeJoining(peers *mesh.Directory) string {
 			detail = "the node has not rejoined its cluster yet"
 		}
 	}
-	if lastError != nil {
-		detail += ": " + *lastError
+	var causes []string
+	for _, cause := range []*string{r.nameError.Load(), lastError} {
+		if cause != nil {
+			causes = append(causes, *cause)
+		}
+	}
+	if len(causes) > 0 {
+		detail += ": " + strings.Join(causes, "; ")
 	}
 	return detail
 }
@@ -334,6 +343,28 @@ func (r *Readiness) Poll(ctx context.Context) error {
 			r.Ready()
 		}
 		passedBefore = passed
+	}
+	return nil
+}
+
+// WatchOwnNames explains a slow join if the node cannot resolve its own name. It returns once the names resolve, or the
+// node has joined.
+//
+// Suppose that Kubernetes publishes the name app-0.app-nodes only while that pod is ready. No node can then reach
+// another, so none becomes ready. The join itself shows only missing peers, which look as if they had not started.
+// But a node knows that it has started itself, so its own missing name reveals the cause.
+//
+// The node warns once, and Ready repeats the reason. The first lookup waits, because a new name takes time to appear.
+func (r *Readiness) WatchOwnNames(ctx context.Context) error {
+	defer r.nameError.Store(nil)
+	for wakeup.Sleep(ctx, membership.JoinWarningDelay) && r.Tracker.State() == StateJoining {
+		err := r.ResolveOwnNames(ctx)
+		if err == nil || ctx.Err() != nil {
+			return nil
+		}
+		if previous := r.nameError.Swap(new(err.Error())); previous == nil {
+			r.Logger.Warn("node cannot resolve its own name", "error", err)
+		}
 	}
 	return nil
 }

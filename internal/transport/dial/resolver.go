@@ -25,6 +25,11 @@ const (
 	maxCachedHosts = 4096
 )
 
+// UnresolvedAdvice is the fix for a node's name that does not resolve. By default, Kubernetes publishes the name of a
+// pod only while that pod is ready. But no node becomes ready until the others can reach it.
+const UnresolvedAdvice = "check the name and DNS; in Kubernetes, the headless Service needs " +
+	"publishNotReadyAddresses: true"
+
 // Lookup returns the addresses of a host in order of preference.
 type Lookup func(ctx context.Context, host string) ([]netip.Addr, error)
 
