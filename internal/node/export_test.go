@@ -55,7 +55,7 @@ func (n *Node) Propose(ctx context.Context, cmd fsm.Command) (fsm.Result, error)
 
 // Register makes one attempt to register the node.
 func (n *Node) Register(ctx context.Context) error {
-	r := join.Registration{Member: n.member.Load().membership}
+	r := join.Registration{Maintainer: n.member.Load().maintainer}
 	return r.Submit(ctx)
 }
 

@@ -120,9 +120,9 @@ func (h featureHost) RequestRebuild(ctx context.Context) error {
 	if m == nil {
 		return attach.ErrNoCluster
 	}
-	err := m.membership.RequestRebuild(ctx)
+	err := m.maintainer.RequestRebuild(ctx)
 	if err != nil && ctx.Err() == nil {
-		m.membership.RegistrationError.Store(new("its table store is damaged: " + err.Error()))
+		m.maintainer.RegistrationError.Store(new("its table store is damaged: " + err.Error()))
 	}
 	return err
 }

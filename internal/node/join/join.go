@@ -1,5 +1,5 @@
 // Package join finds the cluster that a node belongs to, or decides that the node may bootstrap one.
-// [Membership] then registers the node there, until it leaves.
+// [RecordMaintainer] then keeps the node registered there, until [Leaver] takes it out.
 //
 // Suppose that node-2 starts for the first time, with the JoinAddr of node-1. It asks node-1 for the cluster ID and for
 // the addresses of some members. It needs the ID before it opens its cluster port, because streams and gossip use the
