@@ -126,6 +126,13 @@ func (d *Directory) HasQuorum() bool {
 	return d != nil && d.Leases.Load() != nil && d.Leases.Load().HasQuorum()
 }
 
+// IsLeaderSilent reports whether this node has lost contact with the leader of term. It is false until the node has
+// created its leases, which measure that.
+func (d *Directory) IsLeaderSilent(term uint64) bool {
+	leases := d.Leases.Load()
+	return leases != nil && leases.LeaderSilent(term)
+}
+
 // LivePeers returns the other nodes that gossip reports as alive, sorted by UUID.
 func (d *Directory) LivePeers() []topology.Member {
 	return slices.DeleteFunc(d.Gossip.Members(), func(m topology.Member) bool {
