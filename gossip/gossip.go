@@ -59,7 +59,8 @@ type Config struct {
 	// OnCrash is called when reports have confirmed the crash of a process, before Members shows it. age is the time
 	// since the first of those reports. It must not block or call the Gossip, and may be nil.
 	OnCrash func(process topology.Incarnation, age time.Duration)
-	// Changed is called after the member table changes. It must not block, and may be nil.
+	// Changed is called after the member table changes. It must not block, and may be nil. In a node, it wakes the
+	// planner (rebalance.LoopConfig.Wake) and the elector, through clusterChanged in internal/node/member.go.
 	Changed func()
 	// CheckAddrs returns an error if a node's advertised addresses are not acceptable. Gossip then ignores
 	// the node. It is called often and must not block. By default all addresses are accepted.

@@ -78,7 +78,8 @@ type LoopConfig struct {
 	Self string
 	// Settings come from this node's options. They apply where the topology records no value.
 	Settings topology.Settings
-	// Wake signals a possible change of topology, membership or leadership.
+	// Wake signals a possible change of topology, membership, leases or leadership. In a node, gossip
+	// (gossip.Config.Changed), the leases and the publisher send it, through clusterChanged in internal/node/member.go.
 	Wake   <-chan struct{}
 	Logger *slog.Logger
 }

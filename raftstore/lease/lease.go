@@ -65,7 +65,8 @@ type Config struct {
 	// CanServe reports whether this node is able to serve as a primary. While it returns false, the node
 	// requests no lease and its current lease expires. It must not block.
 	CanServe func() bool
-	// Wake signals that Consensus or Topology may have changed.
+	// Wake signals that Consensus or Topology may have changed. In a node, Wake comes from clusterChanged in
+	// internal/node/member.go, and OnLeaderSilent and Changed lead there. That field lists the other ends.
 	Wake <-chan struct{}
 	// OnLeaderSilent is called periodically while this node receives no pings or timely grants. It must not block.
 	OnLeaderSilent func()

@@ -259,7 +259,7 @@ func (r *Recorder) ChangedSince(revision uint64) (failovers []Failover, current 
 }
 
 // Subscribe returns a channel of capacity 1 that is signaled after each change of a failover, and a function that
-// cancels the subscription.
+// cancels the subscription. The receivers are timing.Stopwatch and the event streams of the HTTP API.
 func (r *Recorder) Subscribe() (<-chan struct{}, func()) { return r.changed.Subscribe() }
 
 // Totals returns the totals of every cause, including the failovers that the Recorder has dropped. The caller owns
