@@ -44,6 +44,14 @@ func (n podNetwork) DialContext(ctx context.Context, addr string) (net.Conn, err
 	return n.Network.DialContext(ctx, net.JoinHostPort(ips[0].String(), port))
 }
 
+func (n podNetwork) Listen(addr string) (net.Listener, error) {
+	host, _, _ := net.SplitHostPort(addr)
+	if _, err := n.LookupHost(context.Background(), host); err != nil {
+		return nil, err
+	}
+	return n.Network.Listen(addr)
+}
+
 // asPod configures a node as the manifests do: only InitialMembers has names.
 func asPod(isPublished func(name string) bool) change {
 	return func(o *clusterkit.Options) {
@@ -94,6 +102,30 @@ func TestOwnName_RestartedNodeExplains(t *testing.T) {
 				}
 				if strings.Contains(log.String(), ownNameWarning) == resolves {
 					t.Errorf("want a warning only if the name does not resolve:\n%s", log)
+				}
+			})
+		})
+	}
+}
+
+func TestOwnName_AdvertisedAddressesCount(t *testing.T) {
+	for option, test := range map[string]struct {
+		setName change
+		want    string
+	}{
+		"RaftAddr":   {func(o *clusterkit.Options) { o.RaftAddr = "app-1:9001" }, ownNameWarning},
+		"GossipAddr": {func(o *clusterkit.Options) { o.GossipAddr = "app-1:10001" }, ownNameWarning},
+		// This node joins, but no probe can reach it.
+		"HTTPAddr": {func(o *clusterkit.Options) { o.HTTPAddr = "app-1:8080" }, "HTTPAddr does not resolve yet"},
+	} {
+		t.Run(option, func(t *testing.T) {
+			runWithFixedAddresses(t, func(t *testing.T, c *cluster) {
+				_, log := c.startRecorded(0, test.setName, func(o *clusterkit.Options) {
+					o.Network = podNetwork{o.Network, func(string) bool { return false }}
+				})
+				log.expect(t, 1, test.want)
+				if !strings.Contains(log.String(), serviceAdvice) {
+					t.Errorf("the log lacks the advice:\n%s", log)
 				}
 			})
 		})
