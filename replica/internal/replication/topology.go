@@ -103,7 +103,8 @@ func (n *Node) Span(index int) (kv.Span, bool) {
 //
 // A failover during step 1 aborts the split, and no node sees the new layout. A later one is an ordinary failover of
 // the children. A replica that was removed before the split may apply uncommitted entries in step 2. If the node gets
-// that partition again, the primary does not have those entries and sends a snapshot.
+// that partition again, the primary does not have those entries and sends a snapshot. Nor can the replica win an
+// election against an in-sync one, which has an entry of a later epoch.
 func (n *Node) continueLayoutChange() {
 	writing := n.storage.layoutBatch != nil || (n.storage.inFlight != nil && n.storage.inFlight.Flush)
 	if n.nextTopology == nil || writing || n.repairs.IsPatching() {

@@ -39,6 +39,8 @@ type oracle struct {
 	dataKeys int
 
 	histories []*history
+	// uncommitted has the entries that a machine has applied only because of a split that it had missed.
+	uncommitted map[localEntry]bool
 	// attempts are all writes that clients have sent. The result of each call starts with that index.
 	attempts []*attempt
 	// remembered maps an idempotency key to the attempt that has stored it.
@@ -50,6 +52,13 @@ type oracle struct {
 	clocksAdvanced bool
 	// diskWasFull is true from the first full disk of the history.
 	diskWasFull bool
+}
+
+// localEntry identifies an entry in the log of one replica.
+type localEntry struct {
+	machine   *machine
+	partition int
+	position  replog.Position
 }
 
 // history is the committed log of one partition. It branches only where the operator accepts a loss, or
@@ -119,6 +128,7 @@ func (s *simulation) initOracle() {
 		s.hashes = append(s.hashes, ring.XXHash64.Sum(hashed))
 	}
 	s.remembered = make(map[rememberedKey]*attempt)
+	s.uncommitted = make(map[localEntry]bool)
 	for range s.partitions {
 		root := &entry{state: make([]*version, len(s.keys))}
 		s.histories = append(s.histories, &history{
@@ -247,12 +257,16 @@ func (s *simulation) observeStorageBatch(m *machine, batch *replication.StorageB
 	stored := m.store.current()
 	count := stored.partitionCount()
 	if count < len(s.histories) {
-		// The primaries had applied everything before the split. A removed replica may now apply anything.
+		s.observeLateSplit(m, batch)
 		return
 	}
 	var parent *entry
 	current := -1
 	for partition, applied := range batch.Entries {
+		if s.uncommitted[localEntry{m, partition, applied.Position}] {
+			s.checkIsUnused(m, partition, applied.Position)
+			continue
+		}
 		h := s.histories[partition]
 		if partition != current {
 			current = partition
@@ -273,6 +287,27 @@ func (s *simulation) observeStorageBatch(m *machine, batch *replication.StorageB
 			s.failf("%s applies another entry %v to p%d than an earlier replica", m.id, e.Position, partition)
 		}
 		parent = e
+	}
+}
+
+// observeLateSplit observes a batch of a machine that has not yet applied the latest split.
+//
+// The primaries had applied everything before that split, so the batch commits nothing. But a replica that was removed
+// earlier applies its whole log, which may end with entries that were never committed. The shared log keeps those, so
+// the machine may apply them again after a restart, in the new layout. See testdata/scripts/split-missed.txt.
+func (s *simulation) observeLateSplit(m *machine, batch *replication.StorageBatch) {
+	for partition, applied := range batch.Entries {
+		if s.histories[partition].entries[applied.Position] == nil {
+			s.checkIsUnused(m, partition, applied.Position)
+			s.uncommitted[localEntry{m, partition, applied.Position}] = true
+		}
+	}
+}
+
+// checkIsUnused verifies that a replica which applies an uncommitted entry is not in-sync, and so serves no request.
+func (s *simulation) checkIsUnused(m *machine, partition int, position replog.Position) {
+	if r := s.topology.Partitions[partition].Replica(m.id); r != nil && r.State == topology.ReplicaInSync {
+		s.failf("%s applies the uncommitted entry %v to its in-sync replica of p%d", m.id, position, partition)
 	}
 }
 

@@ -41,6 +41,7 @@ import (
 //
 //	pause n2 100ms                      stop the process for that long
 //	slow n2 100ms                       add that to each sync of the log; 0 ends it
+//	stall n2 100ms                      block the writes to storage for that long; the log continues
 //	cut n0 n2 100ms                     drop the packets from n0 to n2 for that long
 //	crash n2                            cut the power: storage loses all that it has not flushed
 //	restart n2
@@ -224,6 +225,8 @@ func (s *script) injectFault(c command) {
 		m.pause(d)
 	case "slow":
 		c.machine(1).logDelay = constant(c.duration(c.word(2)))
+	case "stall":
+		c.machine(1).writesStuck = s.now + c.duration(c.word(2))
 	case "cut":
 		c.machine(1).cut(c.machine(2), c.duration(c.word(3)))
 	case "crash":
