@@ -1117,6 +1117,8 @@ components:
               disk_free_bytes: {type: integer, description: "The free space of the file system, or the rest of a volatile node's memory budget; -1 if unknown"}
               full: {type: boolean, description: The node refuses writes that add data}
               stalled: {type: boolean, description: Writes have recently waited for a flush or a compaction}
+              untested_pebble: {type: string, description: "The version or origin of pebble in the node's program. Absent unless it is known to differ from the tested one."}
+              tested_pebble: {type: string, description: The version that the node's release expects. Present only with untested_pebble.}
         copies:
           type: array
           items:

@@ -23,6 +23,7 @@ import (
 	"github.com/skshohagmiah/clusterkit"
 	"github.com/skshohagmiah/clusterkit/http/httpjson"
 	"github.com/skshohagmiah/clusterkit/replica/internal/reconcile"
+	"github.com/skshohagmiah/clusterkit/replica/internal/storage"
 	"github.com/skshohagmiah/clusterkit/replica/tableapi"
 	"github.com/skshohagmiah/clusterkit/topology"
 )
@@ -420,6 +421,34 @@ func TestTableReport_NamesASlowNode(t *testing.T) {
 		if nodes[2].FsyncP99Seconds < 0.25 || nodes[0].FsyncP99Seconds > 0.25 {
 			l.T.Errorf("got %+v, want a high fsync latency only for node-3", nodes)
 		}
+	})
+}
+
+func TestStatus_WarnsOfAnUntestedPebble(t *testing.T) {
+	declare := func(node *clusterkit.ClusterKit) {
+		if node.GetMyNodeID() == "node-2" {
+			New[int](node, "other", Options{}).service.SetUntestedPebble("v2.0.1")
+		}
+	}
+	runAPI(t, apiConfig{declare: declare}, func(l *apiLab) {
+		const fix = "go mod edit -replace github.com/cockroachdb/pebble/v2=github.com/cockroachdb/pebble/v2@" +
+			storage.TestedPebble
+		logged := l.Logged("untested version of pebble")
+		if len(logged) != 1 || len(l.Logged("WARN", "on=node-2", "pebble=v2.0.1", fix)) != 1 {
+			l.T.Errorf("the nodes have logged %q, want one warning of node-2 with the fix", logged)
+		}
+
+		status := l.status(1)
+		want := "node-2 is built with pebble v2.0.1 instead of the tested " + storage.TestedPebble
+		problems := status.Find(topology.ProblemUntestedPebble)
+		if len(problems) != 1 || problems[0].Subject.Node != "node-2" ||
+			!strings.HasPrefix(problems[0].Message, want) || !strings.Contains(problems[0].Advice, fix) {
+			l.T.Errorf("got %+v, want %q with the fix", problems, want)
+		}
+		if status.Health.Status != topology.Healthy || status.Nodes[1].Primaries == 0 {
+			l.T.Errorf("got %+v, want a healthy cluster in which node-2 keeps its roles", status)
+		}
+		getFromNode(l.T, l.kit(2), "/ready")
 	})
 }
 

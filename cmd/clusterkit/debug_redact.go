@@ -31,7 +31,7 @@ var (
 
 		status state kind severity suffrage marks down_reason pin stage reason cause trigger evidence origin bound text
 		role conflicts warning algorithm encoding format codec balance_by balanced_by
-		release version revision go platform at since started`)
+		release version revision go platform at since started untested_pebble tested_pebble`)
 
 	// publicProblems are the kinds of problems whose message and advice have only such texts. In contrast, "paused"
 	// quotes a note, "uneven_load" a key, and "not_reporting" an error.
@@ -41,7 +41,7 @@ var (
 		undeclared job_failing hook_failing hook_slow job_waiting forwards_failing replication_failing writes_failed
 		machine_stopped machine_blocked machine_save_failing machine_copy_failing machine_differs machine_undeclared
 		machine_set_aside node_retired lagging only_forwards few_voters lease_growing placement slow storage_full
-		leave_blocked`)
+		leave_blocked untested_pebble`)
 
 	// publicLabels are the labels of metrics that have only such texts.
 	publicLabels = wordSet(`

@@ -175,6 +175,10 @@ type NodeStats struct {
 	Full bool `json:"full"`
 	// Stalled means that writes have recently waited for a flush or a compaction.
 	Stalled bool `json:"stalled"`
+	// UntestedPebble describes the storage engine in the node's program, such as "v2.2.0" or "from a fork", and
+	// TestedPebble is the version that the node's release of ClusterKit expects. Both are "" unless they differ.
+	UntestedPebble string `json:"untested_pebble,omitempty"`
+	TestedPebble   string `json:"tested_pebble,omitempty"`
 }
 
 // MissingNode names a node whose figures a TableReport lacks.

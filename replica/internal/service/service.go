@@ -90,6 +90,8 @@ type Service struct {
 	testBuild uint64
 	// reconcileQueueLimit is reconcile.MaxQueuedKeys, unless a test has lowered it.
 	reconcileQueueLimit int
+	// untestedPebble is the result of storage.UntestedPebble, unless a test has replaced it.
+	untestedPebble string
 
 	// Open sets these fields. A method that may run earlier must check running before it uses them.
 	logger          *slog.Logger
@@ -112,6 +114,7 @@ func newService(node attach.Host) *Service {
 	s := &Service{node: node, nodeID: node.ID(), declared: make(map[string]*declaredTable)}
 	s.reconcileFuncs = make(map[string]reconcile.Func)
 	s.reconcileQueueLimit = reconcile.MaxQueuedKeys
+	s.untestedPebble = storage.UntestedPebble()
 	s.possibleLosses.Limit = math.MaxInt // A dropped call would hide a loss, and failovers are rare.
 	s.exportSlots = make(chan struct{}, maxExportPages)
 	config := router.NodeConfig(node)
@@ -187,6 +190,11 @@ func (s *Service) open(nodeOptions attach.TablesConfig) error {
 	}
 	s.options = options
 	s.logger = nodeOptions.Logger
+	if s.untestedPebble != "" {
+		s.logger.Warn("the program is built with an untested version of pebble, which could lose data",
+			"pebble", s.untestedPebble, "tested", storage.TestedPebble,
+			"advice", endpoints.PebbleAdvice(storage.TestedPebble))
+	}
 	for _, listen := range []func(string) (net.Listener, error){s.node.ListenStream, s.node.ListenClients} {
 		listener, err := listen(access.TableProtocol)
 		if err != nil {
@@ -246,6 +254,7 @@ func (s *Service) openServer(open func(server.Config) (*server.Server, error)) (
 		declared[name] = table.Table
 	}
 	s.reporter = stats.NewReporter(s.node, s.server, s.machines, s.counters, s.tasks, declared, s.Backlogs)
+	s.reporter.UntestedPebble = s.untestedPebble
 	s.scrubber = s.newScrubber(s.options, s.serverConfig.Options)
 	return nil
 }

@@ -19,6 +19,9 @@ func (s *Service) AdjustForTests(wallClockOffset func() time.Duration, build uin
 // SetBuild makes a test's node count as running a certain binary. Call it before AdjustForTests.
 func (s *Service) SetBuild(build uint64) { s.testBuild = build }
 
+// SetUntestedPebble makes a test's node count as built with another pebble. Call it before Open.
+func (s *Service) SetUntestedPebble(description string) { s.untestedPebble = description }
+
 // SetReconcileQueueLimit replaces reconcile.MaxQueuedKeys, so that a test can fill the queue. Call it before Open.
 func (s *Service) SetReconcileQueueLimit(keys int) { s.reconcileQueueLimit = keys }
 

@@ -21,6 +21,7 @@ import (
 	"github.com/skshohagmiah/clusterkit/replica/internal/machine"
 	"github.com/skshohagmiah/clusterkit/replica/internal/reconcile"
 	"github.com/skshohagmiah/clusterkit/replica/internal/server"
+	"github.com/skshohagmiah/clusterkit/replica/internal/storage"
 	"github.com/skshohagmiah/clusterkit/replica/internal/tableerr"
 	"github.com/skshohagmiah/clusterkit/replica/internal/tablestate"
 	"github.com/skshohagmiah/clusterkit/replica/tableapi"
@@ -49,6 +50,9 @@ type Host interface {
 
 // Reporter derives the metrics of a node and the report of its cluster. Its methods may be called concurrently.
 type Reporter struct {
+	// UntestedPebble is the result of storage.UntestedPebble. Set it before the first call.
+	UntestedPebble string
+
 	host     Host
 	server   *server.Server
 	machines *machine.Manager
@@ -232,21 +236,24 @@ func (r *Reporter) localReport(request reportRequest) nodeReport {
 	sizes, areOutdated := r.partitionSizes()
 	recent := r.recentLoad()
 	status := r.engineStatus()
-	storage := r.server.Storage().Stats()
+	disk := r.server.Storage().Stats()
 	report := nodeReport{
 		Version:       version,
 		WindowSeconds: recent.period.Seconds(),
 		Node: tableapi.NodeStats{
 			FsyncP99Seconds:       recent.logWrites.quantile(0.99),
 			ReplicationLagSeconds: replicationLag(&status).Seconds(),
-			DiskBytes:             storage.DiskBytes,
-			DiskFreeBytes:         storage.FreeBytes,
+			DiskBytes:             disk.DiskBytes,
+			DiskFreeBytes:         disk.FreeBytes,
 			Full:                  r.server.Storage().Full(),
 			Stalled:               recent.writeStalls > 0,
 		},
 		Tables:      r.tableReports(recent, sumByTable(sizes), areOutdated),
 		Copies:      copiesOf(&status),
 		Differences: r.differences(request.Compare),
+	}
+	if r.UntestedPebble != "" {
+		report.Node.UntestedPebble, report.Node.TestedPebble = r.UntestedPebble, storage.TestedPebble
 	}
 	machines := r.localMachines()
 	report.Replicas = machines[request.Compare]

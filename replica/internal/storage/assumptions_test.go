@@ -39,7 +39,7 @@ type assumption struct {
 func (a assumption) require(holds bool, format string, args ...any) {
 	a.t.Helper()
 	if !holds {
-		a.t.Fatalf("this version of pebble breaks the assumption that %s: %s (see docs/guarantees.md)",
+		a.t.Fatalf("this version of pebble breaks the assumption that %s: %s",
 			a.statement, fmt.Sprintf(format, args...))
 	}
 }
