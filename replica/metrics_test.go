@@ -424,7 +424,7 @@ func TestTableReport_NamesASlowNode(t *testing.T) {
 	})
 }
 
-func TestStatus_WarnsOfAnUntestedPebble(t *testing.T) {
+func TestHealth_WarnsOfAnUntestedPebble(t *testing.T) {
 	declare := func(node *clusterkit.ClusterKit) {
 		if node.GetMyNodeID() == "node-2" {
 			New[int](node, "other", Options{}).service.SetUntestedPebble("v2.0.1")
@@ -438,15 +438,18 @@ func TestStatus_WarnsOfAnUntestedPebble(t *testing.T) {
 			l.T.Errorf("the nodes have logged %q, want one warning of node-2 with the fix", logged)
 		}
 
-		status := l.status(1)
 		want := "node-2 is built with pebble v2.0.1 instead of the tested " + storage.TestedPebble
-		problems := status.Find(topology.ProblemUntestedPebble)
-		if len(problems) != 1 || problems[0].Subject.Node != "node-2" ||
-			!strings.HasPrefix(problems[0].Message, want) || !strings.Contains(problems[0].Advice, fix) {
-			l.T.Errorf("got %+v, want %q with the fix", problems, want)
+		for source, health := range map[string]topology.Health{
+			"its health": l.kit(2).Health(), "its status": l.status(2).Health, "another status": l.status(1).Health,
+		} {
+			problems := health.Find(topology.ProblemUntestedPebble)
+			if health.Status != topology.Healthy || len(problems) != 1 || problems[0].Subject.Node != "node-2" ||
+				!strings.HasPrefix(problems[0].Message, want) || !strings.Contains(problems[0].Advice, fix) {
+				l.T.Errorf("%s is %+v, want a healthy cluster, and %q with the fix", source, health, want)
+			}
 		}
-		if status.Health.Status != topology.Healthy || status.Nodes[1].Primaries == 0 {
-			l.T.Errorf("got %+v, want a healthy cluster in which node-2 keeps its roles", status)
+		if node := l.status(1).Nodes[1]; node.Primaries == 0 {
+			l.T.Errorf("got %+v, want node-2 to keep its roles", node)
 		}
 		getFromNode(l.T, l.kit(2), "/ready")
 	})

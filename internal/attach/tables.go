@@ -14,6 +14,7 @@ import (
 	"github.com/skshohagmiah/clusterkit/internal/transport/pool"
 	"github.com/skshohagmiah/clusterkit/raftstore/fsm"
 	"github.com/skshohagmiah/clusterkit/rebalance/load"
+	public "github.com/skshohagmiah/clusterkit/topology"
 )
 
 // Errors about the state of the node. Package clusterkit exports and documents them.
@@ -56,6 +57,8 @@ type Tables interface {
 	// MachineProblems returns the problems of the local replicas that have stopped or fail to copy a snapshot, sorted
 	// by name. An Error may have any length and content. The caller owns the result.
 	MachineProblems() []topology.ServiceProblem
+	// BuildWarnings describes the risks of the way in which this program was built. It does not block.
+	BuildWarnings() []public.Problem
 	// ReadyObstacle returns why the state machines keep a starting node from being ready, or "".
 	ReadyObstacle() string
 	// CheckPromotion returns topology.ErrConflict if a partition without an intact replica has only stopped state

@@ -105,6 +105,9 @@ func (n *Node) Observations() health.Observations {
 	if seen.NoQuorum {
 		seen.NoQuorumCause = n.Readiness.ExplainNoQuorum()
 	}
+	if tables := n.Stores.attachedTables(); tables != nil {
+		seen.BuildWarnings = tables.BuildWarnings()
+	}
 	if since := n.leavesStalledSince.Load(); since != nil {
 		seen.LeavesStalledFor = time.Since(*since)
 	}

@@ -155,7 +155,7 @@ func TestDocs_RunbooksOfAlertsResolve(t *testing.T) {
 // alertingProblems returns the kinds of problems that GET /metrics can report.
 func alertingProblems(t *testing.T) (kinds []string) {
 	t.Helper()
-	onlyInStatus := []string{"uneven_load", "slow", "storage_full", "not_reporting", "untested_pebble"}
+	onlyInStatus := []string{"uneven_load", "slow", "storage_full", "not_reporting"}
 	declaration := regexp.MustCompile(`ProblemKind = "(\w+)"`)
 	for _, match := range declaration.FindAllStringSubmatch(readText(t, "topology/health.go"), -1) {
 		if !slices.Contains(onlyInStatus, match[1]) {

@@ -28,6 +28,8 @@ type Observations struct {
 	LeavesStalledFor time.Duration
 	// AwaitsSuccessor means that it must leave, but is only cordoned, because no node that stays is active.
 	AwaitsSuccessor bool
+	// BuildWarnings has the risks of its own build. Only GET /status also finds those of the other nodes.
+	BuildWarnings []public.Problem
 	Measurements
 }
 

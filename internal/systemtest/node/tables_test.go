@@ -13,6 +13,7 @@ import (
 	"github.com/skshohagmiah/clusterkit/internal/topology"
 	"github.com/skshohagmiah/clusterkit/internal/util/wakeup"
 	"github.com/skshohagmiah/clusterkit/raftstore/fsm"
+	public "github.com/skshohagmiah/clusterkit/topology"
 )
 
 // fakeTables is a Service without data.
@@ -33,6 +34,7 @@ func (f *fakeTables) AdjustForTests(func() time.Duration, uint64)       {}
 func (f *fakeTables) Run(context.Context) error                         { return nil }
 func (f *fakeTables) ReadyObstacle() string                             { return "" }
 func (f *fakeTables) MachineProblems() []topology.ServiceProblem        { return nil }
+func (f *fakeTables) BuildWarnings() []public.Problem                   { return nil }
 func (f *fakeTables) SplitObstacle() string                             { return "" }
 
 func (f *fakeTables) AdvanceClock(int, time.Duration) (func() bool, bool) { return nil, false }

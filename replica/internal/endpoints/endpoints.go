@@ -38,12 +38,13 @@ type Tables interface {
 // server has the functions that serve the endpoints.
 type server struct {
 	handler *ckhttp.Handler
+	nodeID  string
 	tables  Tables
 }
 
 // Register makes a handler serve the tables. The handler calls them concurrently, and even before the node starts.
-func Register(h *ckhttp.Handler, tables Tables) {
-	s := server{handler: h, tables: tables}
+func Register(h *ckhttp.Handler, nodeID string, tables Tables) {
+	s := server{handler: h, nodeID: nodeID, tables: tables}
 	h.Extend(ckhttp.Extension{Status: s.status, Endpoints: []ckhttp.Endpoint{
 		ckhttp.Get("/tables", ckhttp.PermRead, s.serveTables).Scanning(),
 		ckhttp.Get("/tables/{table}", ckhttp.PermData, s.serveTable).OnlyIf(seesTable).Scanning(),

@@ -23,7 +23,7 @@ func (s server) status(ctx context.Context, status *httpjson.TableStatus) []publ
 	if err != nil {
 		return nil
 	}
-	return slices.Concat(slowStorage(t, report), missingReports(t, report), untestedPebble(report))
+	return slices.Concat(slowStorage(t, report), missingReports(t, report), s.otherBuilds(report))
 }
 
 // slowStorage reports the nodes that refuse or delay writes, unless package health already does.
@@ -55,24 +55,23 @@ func missingReports(t *topology.Topology, report tableapi.TableReport) (problems
 	return problems
 }
 
-// untestedPebble warns of nodes whose programs were built with another storage engine than the tested one.
-func untestedPebble(report tableapi.TableReport) (problems []public.Problem) {
+// otherBuilds warns of the other nodes that have an untested pebble. Health already has the warning of this one.
+func (s server) otherBuilds(report tableapi.TableReport) (problems []public.Problem) {
 	for _, n := range report.Nodes {
-		if n.UntestedPebble == "" {
-			continue
+		if n.UntestedPebble != "" && n.ID != s.nodeID {
+			problems = append(problems, PebbleWarning(n.ID, n.UntestedPebble, n.TestedPebble))
 		}
-		message := fmt.Sprintf("%s is built with pebble %s instead of the tested %s, which could lose data",
-			n.ID, n.UntestedPebble, n.TestedPebble)
-		problems = append(problems, warning(public.ProblemUntestedPebble, n.ID, message, PebbleAdvice(n.TestedPebble)))
 	}
 	return problems
 }
 
-// PebbleAdvice tells a user how to build with the tested version of pebble. It names a replace directive, because a
-// require directive cannot lower the version that another module requires.
-func PebbleAdvice(tested string) string {
+// PebbleWarning describes a node whose program was built with another storage engine than the tested one. Its advice
+// names a replace directive, because a require directive cannot lower the version that another module requires.
+func PebbleWarning(nodeID, built, tested string) public.Problem {
 	const module = "github.com/cockroachdb/pebble/v2"
-	return fmt.Sprintf("run go mod edit -replace %s=%[1]s@%s && go mod tidy, and deploy a new build", module, tested)
+	return warning(public.ProblemUntestedPebble, nodeID,
+		fmt.Sprintf("%s is built with pebble %s instead of the tested %s, which could lose data", nodeID, built, tested),
+		fmt.Sprintf("run go mod edit -replace %s=%[1]s@%s && go mod tidy, and deploy a new build", module, tested))
 }
 
 func warning(kind public.ProblemKind, node, message, advice string) public.Problem {

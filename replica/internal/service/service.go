@@ -48,6 +48,7 @@ import (
 	"github.com/skshohagmiah/clusterkit/replica/internal/stats"
 	"github.com/skshohagmiah/clusterkit/replica/internal/storage"
 	"github.com/skshohagmiah/clusterkit/replica/internal/tablestate"
+	public "github.com/skshohagmiah/clusterkit/topology"
 )
 
 // Service holds all tables of one node. It is a attach.Tables. Its methods may be called concurrently.
@@ -133,7 +134,7 @@ func newService(node attach.Host) *Service {
 func Attach(node attach.Node) (*Service, error) {
 	service, err := node.AttachTables(func(host attach.Host) attach.Tables {
 		s := newService(host)
-		endpoints.Register(node.API(), s)
+		endpoints.Register(node.API(), node.ID(), s)
 		return s
 	})
 	if err != nil {
@@ -190,10 +191,9 @@ func (s *Service) open(nodeOptions attach.TablesConfig) error {
 	}
 	s.options = options
 	s.logger = nodeOptions.Logger
-	if s.untestedPebble != "" {
+	for _, warning := range s.BuildWarnings() {
 		s.logger.Warn("the program is built with an untested version of pebble, which could lose data",
-			"pebble", s.untestedPebble, "tested", storage.TestedPebble,
-			"advice", endpoints.PebbleAdvice(storage.TestedPebble))
+			"pebble", s.untestedPebble, "tested", storage.TestedPebble, "advice", warning.Advice)
 	}
 	for _, listen := range []func(string) (net.Listener, error){s.node.ListenStream, s.node.ListenClients} {
 		listener, err := listen(access.TableProtocol)
@@ -362,4 +362,12 @@ func (s *Service) handleNotice(notice replication.Notice) {
 			})
 		}
 	}
+}
+
+// BuildWarnings implements attach.Tables.
+func (s *Service) BuildWarnings() []public.Problem {
+	if s.untestedPebble == "" {
+		return nil
+	}
+	return []public.Problem{endpoints.PebbleWarning(s.nodeID, s.untestedPebble, storage.TestedPebble)}
 }
