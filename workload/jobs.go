@@ -96,7 +96,7 @@ func (j *job) startLocked(held *hold.Hold, returned chan<- struct{}) {
 		return
 	}
 	j.runs[held.Token.Partition] = held
-	goDetached(func() {
+	j.host.Go(func() {
 		j.callUntilDone(held.Context(), held.Token)
 		<-held.Context().Done() // A job that has succeeded does not restart during the same ownership.
 		held.End()

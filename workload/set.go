@@ -43,12 +43,9 @@ func setOf(node *clusterkit.ClusterKit) *set { return attach.Of(node).AttachWork
 func newSet(host attach.WorkloadHost) attach.Workloads {
 	holds := hold.NewSet(host.NodeID, host.Ownership, host.Logger)
 	s := &set{Handover: holds, host: host, holds: holds}
-	s.router = route.NewRouter(route.Config{WorkloadHost: host, Holds: holds, Forwards: &s.forwards, Go: goDetached})
+	s.router = route.NewRouter(route.Config{WorkloadHost: host, Holds: holds, Forwards: &s.forwards})
 	return s
 }
-
-// goDetached runs f in a goroutine that Run does not wait for, because the application's code may hang.
-func goDetached(f func()) { go f() }
 
 func (s *set) addRoute(
 	name string, keyOf func(*http.Request) string, handler http.Handler, options attach.Options,

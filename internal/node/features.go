@@ -161,7 +161,7 @@ func (h featureHost) AttachWorkloads(create func(attach.WorkloadHost) attach.Wor
 			Dial: func(ctx context.Context, nodeID string) (net.Conn, error) {
 				return h.DialStream(ctx, nodeID, mesh.RouteProtocol)
 			},
-			MaxConns: peer.DefaultRoutes(), TracerProvider: h.config.TracerProvider, Logger: h.logger,
+			MaxConns: peer.DefaultRoutes(), TracerProvider: h.config.TracerProvider, Go: goDetached, Logger: h.logger,
 		})
 	})
 }

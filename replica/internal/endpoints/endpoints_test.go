@@ -106,7 +106,7 @@ var anyone = ckhttp.Access{AllowAnyone: true}
 
 func newHandler(tables Tables, a ckhttp.Access) *ckhttp.Handler {
 	h := ckhttp.New(ckhttp.Config{Names: []string{"example.com"}, Node: fakeNode{}, Access: a})
-	Register(h, tables)
+	Register(h, "node-1", tables)
 	return h
 }
 
@@ -298,7 +298,7 @@ func TestExport_RefusesAChunkThatIsTooLargeToRestore(t *testing.T) {
 func TestExport_RefusesANodeThatOnlyForwards(t *testing.T) {
 	t.Parallel()
 	h := ckhttp.New(ckhttp.Config{Names: []string{"example.com"}, Node: fakeNode{}, Access: anyone, ForwardOnly: true})
-	Register(h, &fakeTables{})
+	Register(h, "node-1", &fakeTables{})
 	wantError(t, "export", do(h, "POST", "/backup/export", ""), http.StatusBadRequest, "invalid_parameter")
 }
 
@@ -316,7 +316,7 @@ func TestStatus_WarnsOfWhatTheNodesReport(t *testing.T) {
 		{"not_reporting@", "stopped", fakeTables{reportErr: errors.New("stopped")}},
 	} {
 		var status httpjson.TableStatus
-		problems := server{newHandler(&tc.tables, anyone), &tc.tables}.status(t.Context(), &status)
+		problems := server{handler: newHandler(&tc.tables, anyone), tables: &tc.tables}.status(t.Context(), &status)
 		var got []string
 		for _, p := range problems {
 			got = append(got, string(p.Kind)+"@"+p.Subject.Node)
@@ -376,7 +376,7 @@ func TestExport_BeginsOnlyWithAQuorum(t *testing.T) {
 	h := ckhttp.New(ckhttp.Config{Names: []string{"example.com"}, Node: nodeWithoutQuorum{}, Access: anyone})
 	h.Extend(attach.WithoutTables(h, viewOfTables{}))
 	wantError(t, "without tables", do(h, "POST", "/backup/export", "{}"), http.StatusServiceUnavailable, "no_leader")
-	Register(h, &fakeTables{})
+	Register(h, "node-1", &fakeTables{})
 	wantError(t, "with tables", do(h, "POST", "/backup/export", "{}"), http.StatusServiceUnavailable, "no_leader")
 	if w := do(h, "POST", "/backup/export", `{"from":"second"}`); w.Code != http.StatusOK {
 		t.Errorf("a later chunk: got %d %s", w.Code, w.Body)

@@ -69,9 +69,10 @@ func (s server) otherBuilds(report tableapi.TableReport) (problems []public.Prob
 // names a replace directive, because a require directive cannot lower the version that another module requires.
 func PebbleWarning(nodeID, built, tested string) public.Problem {
 	const module = "github.com/cockroachdb/pebble/v2"
-	return warning(public.ProblemUntestedPebble, nodeID,
-		fmt.Sprintf("%s is built with pebble %s instead of the tested %s, which could lose data", nodeID, built, tested),
-		fmt.Sprintf("run go mod edit -replace %s=%[1]s@%s && go mod tidy, and deploy a new build", module, tested))
+	message := fmt.Sprintf("%s is built with pebble %s instead of the tested %s, which could lose data",
+		nodeID, built, tested)
+	advice := fmt.Sprintf("run go mod edit -replace %s=%[1]s@%s && go mod tidy, and deploy a new build", module, tested)
+	return warning(public.ProblemUntestedPebble, nodeID, message, advice)
 }
 
 func warning(kind public.ProblemKind, node, message, advice string) public.Problem {

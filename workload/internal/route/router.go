@@ -32,8 +32,6 @@ type Config struct {
 	Holds *hold.Set
 	// Forwards records the results of forwarded requests, for the health of the cluster.
 	Forwards *failures.Forwards
-	// Go runs a function in a new goroutine. The function returns when a client's request ends, at the latest.
-	Go func(func())
 }
 
 // Router holds the routes of one node. It is safe for concurrent use.
