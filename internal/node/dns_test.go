@@ -139,20 +139,31 @@ func testDNSMovedNodeWaitsForStaleRecord(t *testing.T, c *cluster) {
 
 // A pod may find its own name in its hosts file. It must then learn from the leader that the others do not find it.
 func TestDNS_LeaderExplainsUnpublishedName(t *testing.T) {
-	run(t, func(t *testing.T, c *cluster) {
-		c.useDNS(func(_ context.Context, host string) ([]netip.Addr, error) {
-			return nil, &net.DNSError{Err: "no such host", Name: host, IsNotFound: true}
-		})
-		c.add()
-		c.useDNS(func(context.Context, string) ([]netip.Addr, error) {
-			return []netip.Addr{netip.MustParseAddr("10.0.0.2")}, nil
-		})
-		c.configure = func(_ int, o *clusterkit.Options) { o.RaftAddr = "node-2:9001" }
-		second := c.add()
-		time.Sleep(30 * time.Second)
-		reason := node.DescribeFailures(second.Readiness.Ready())
-		if !strings.Contains(reason, "publishNotReadyAddresses") {
-			t.Errorf("got the readiness %q, want advice on the headless Service", reason)
+	resolveTo := func(ip string) dial.Lookup {
+		return func(context.Context, string) ([]netip.Addr, error) {
+			return []netip.Addr{netip.MustParseAddr(ip)}, nil
 		}
-	})
+	}
+	for name, leadersDNS := range map[string]dial.Lookup{
+		"the name is unknown": func(_ context.Context, host string) ([]netip.Addr, error) {
+			return nil, &net.DNSError{Err: "no such host", Name: host, IsNotFound: true}
+		},
+		"the leader has a former address": resolveTo("10.0.0.9"),
+	} {
+		t.Run(name, func(t *testing.T) {
+			run(t, func(t *testing.T, c *cluster) {
+				c.configure = func(_ int, o *clusterkit.Options) { o.Security.AllowedCIDRs = []string{"10.0.0.0/24"} }
+				c.useDNS(leadersDNS)
+				c.add()
+				c.useDNS(resolveTo("10.0.0.2"))
+				c.configure = func(_ int, o *clusterkit.Options) { o.RaftAddr = "node-2:9001" }
+				second := c.add()
+				time.Sleep(30 * time.Second)
+				reason := node.DescribeFailures(second.Readiness.Ready())
+				if !strings.Contains(reason, "publishNotReadyAddresses") {
+					t.Errorf("got the readiness %q, want advice on the headless Service", reason)
+				}
+			})
+		})
+	}
 }

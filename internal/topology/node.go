@@ -38,7 +38,7 @@ const (
 //	                             machine is at fault    move to any fitter replica     it, or restarts
 //
 //	Problems       the process   its jobs, hooks or     everything, but they count as  the process withdraws
-//	                             calls keep failing     evidence for a suspension      them, or registers again
+//	                             calls keep failing     evidence for a suspension      them, fails or restarts
 //
 //	Suspension     the planner,  roles and the Raft     keep its replicas, and the     a wait without evidence,
 //	               or fsm for    leadership prefer      roles for which no node is     often with a trial; or
@@ -48,12 +48,13 @@ const (
 //	               Suspension    suspension is          Unfit, Stuck: lead only if no  suspension ends
 //	                                                    replica is fitter
 //
-//	ExcludedUntil  the planner   it keeps crashing, and everything, except get new     it has run for a minute,
-//	                             each return is a copy  replicas                       longer after a relapse
+//	ExcludedUntil  the planner   it keeps crashing, and serve, while its replicas move it has run for a minute,
+//	                             each return is a copy  away; it gets no new ones      longer after a relapse
 //
 // Two impairments cost more: a node gets no new replicas while its disk is full or its store is down, and in the
-// second case it cannot serve either. [Node.CanServe] has the exact answers. A restart does not end the suspension
-// of a flapping node, unless it has stopped gracefully.
+// second case it cannot serve either. With a full disk, it also loses the replicas that stay out of sync.
+// [Node.CanServe] has the exact answers. A restart does not end the suspension of a flapping node, unless it has
+// stopped gracefully.
 type Node struct {
 	// The process declares these fields when it registers. Each registration replaces them.
 

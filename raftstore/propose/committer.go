@@ -235,10 +235,14 @@ func (c *Committer) verifyReachable(ctx context.Context, record topology.Node) e
 	defer cancel()
 	responder, err := c.Client.Identity(ctx, record.RaftAddr)
 	if err != nil {
+		advice := "open that port to all nodes, for packets of every size, " +
+			"or set RaftAddr to an address that they can reach"
+		if dial.DependsOnDNS(record.RaftAddr) { // If the name has vanished, the leader has dialed its former address.
+			advice += "; also " + dial.UnresolvedAdvice
+		}
 		// Do not wrap err. The node would mistake it for the outcome of its own proposal.
-		return fmt.Errorf("the leader %s cannot reach this node at its RaftAddr %s: open that port to all nodes, "+
-			"for packets of every size, or set RaftAddr to an address that they can reach: %v",
-			c.Self.ID, record.RaftAddr, err)
+		return fmt.Errorf("the leader %s cannot reach this node at its RaftAddr %s: %s: %v",
+			c.Self.ID, record.RaftAddr, advice, err)
 	}
 	if responder.UUID != record.UUID || responder.Incarnation != record.Incarnation {
 		return fmt.Errorf("at RaftAddr %s the leader %s finds node %s and not this one: correct DNS, or set "+

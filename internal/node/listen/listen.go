@@ -87,6 +87,7 @@ func (p *Ports) CheckOwnAddresses() error {
 
 // ResolveOwnNames returns an error if a host name by which the other nodes find this one does not resolve. Such a name
 // is part of an advertised address, or of the node's own entry in InitialMembers.
+// It waits as long as the resolver does, so that slow DNS is not taken for a missing name.
 func (p *Ports) ResolveOwnNames(ctx context.Context) error {
 	resolver, canResolve := p.Network.(Resolver)
 	if !canResolve {
@@ -98,8 +99,6 @@ func (p *Ports) ResolveOwnNames(ctx context.Context) error {
 			addrs = append(addrs, member.Addr)
 		}
 	}
-	ctx, cancel := context.WithTimeout(ctx, listenLookupTimeout)
-	defer cancel()
 	for _, addr := range addrs {
 		if !dial.DependsOnDNS(addr) {
 			continue

@@ -352,7 +352,8 @@ func (r *Readiness) Poll(ctx context.Context) error {
 //
 // Suppose that Kubernetes publishes the name app-0.app-nodes only while that pod is ready. No node can then reach
 // another, so none becomes ready. The join itself shows only missing peers, which look as if they had not started.
-// But a node knows that it has started itself, so its own missing name reveals the cause.
+// But a node knows that it has started itself, so its own missing name reveals the cause. (The full name of a pod
+// is also in its hosts file. With such names, only the errors about its peers give the advice.)
 //
 // The node warns once, and Ready repeats the reason. The first lookup waits, because a new name takes time to appear.
 func (r *Readiness) WatchOwnNames(ctx context.Context) error {

@@ -162,7 +162,7 @@ var mutations = []mutation{
 	{
 		defect: "a move holds back the requests that its handlers wait for",
 		edits: []edit{{
-			"hooks/quiesce/quiesce.go", "	if r.attempt == nil {",
+			"workload/internal/quiesce/quiesce.go", "	if r.attempt == nil {",
 			"	r.late.All = true\n	if r.attempt == nil {",
 		}},
 		cell: "routes/rolling-restart/3-nodes", symptom: "has not ended",
@@ -170,7 +170,7 @@ var mutations = []mutation{
 	{
 		defect: "a move does not wait for the job that saves",
 		edits: []edit{{
-			"hooks/ownership/release.go", "time.Since(r.jobsCanceledAt) < grace", "grace < 0",
+			"workload/internal/hold/release.go", "time.Since(r.jobsCanceledAt) < grace", "grace < 0",
 		}},
 		cell: "late-saves/drain/3-nodes", symptom: "has lost unsaved changes",
 	},
@@ -187,7 +187,7 @@ var mutations = []mutation{
 	{
 		defect: "an interrupted handler completes its response",
 		edits: []edit{{
-			"http/route/response.go", "func (r *response) fail() {",
+			"workload/internal/route/response.go", "func (r *response) fail() {",
 			"func (r *response) fail() {\n	if r.flushed {\n		r.done = true\n		return\n	}",
 		}},
 		cell: "routes/hang-two-of-five/5-nodes", symptom: "looks complete",

@@ -8,7 +8,7 @@
 //	'L'   crash link           gossip
 //	'l'   lease protocol       raftstore/lease
 //	'A'   application data     internal/transport/streams
-//	'T'   a forwarded client   internal/transport/tunnel
+//	'T'   a forwarded client   internal/transport/streams
 //	'H'   routed requests      workload/internal/route
 //
 // For example, the leader opens a lease stream to node-3 by dialing its RaftAddr, and sending 'l', the tag and the

@@ -51,7 +51,7 @@ import (
 	public "github.com/skshohagmiah/clusterkit/topology"
 )
 
-// Service holds all tables of one node. It is a attach.Tables. Its methods may be called concurrently.
+// Service holds all tables of one node. It implements attach.Tables. Its methods may be called concurrently.
 type Service struct {
 	node   attach.Host
 	nodeID string
