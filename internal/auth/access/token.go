@@ -6,4 +6,4 @@ package access
 const HasTokenHeader = "Clusterkit-Has-Token" //#nosec G101 -- the name of a header
 
 // TokenChallenge is the header WWW-Authenticate with which a node asks for the token.
-const TokenChallenge = `Bearer realm="clusterkit"`
+const TokenChallenge = `Bearer realm="clusterkit"` //#nosec G101 -- it only asks for a credential
