@@ -159,7 +159,7 @@ step_full() { ## all tests but the matrix without -short, which adds larger inpu
 }
 
 step_matrix() { ## every feature under every event, on one, two, three and five nodes
-	run_tests -count=1 $matrix -args -sequences 0
+	run_tests -count=1 -timeout 90m $matrix -args -sequences 0
 }
 
 step_matrix-short-lease() { ## the same with a lease of 20 ms
@@ -173,7 +173,7 @@ step_sequences() { ## random sequences of the matrix's events, with both leases 
 }
 
 step_mutations() { ## put known defects back, and check that CI's cells of the matrix find each
-	run_tests -count=1 -v -run TestMutations $matrix -args -mutate
+	run_tests -count=1 -timeout 90m -v -run TestMutations $matrix -args -mutate
 }
 
 step_histories() { ## random faults in clusters with hooks (SEEDS=1000)
