@@ -144,7 +144,7 @@ func (t *Topology) needsForStop(p *Partition, others replicaCounts) Need {
 	return NeedNone
 }
 
-// needsForUnassignment decides whether the other replicas can replace r for good. It asks more than needsForStop,
+// needsForUnassignment decides whether the other replicas can replace r permanently. It asks more than needsForStop,
 // because the node of r will delete its data.
 func (t *Topology) needsForUnassignment(p *Partition, r *Replica, others replicaCounts) Need {
 	serving := others[classServing]

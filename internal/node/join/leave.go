@@ -26,7 +26,7 @@ var ErrLeft = errors.New("clusterkit: the node has left the cluster")
 var errStillVoter = errors.New("its vote is still needed: no other node may vote, " +
 	"or fewer than a majority of the other voters can be reached")
 
-// Leaver takes a node out of its cluster for good.
+// Leaver takes a node out of its cluster permanently.
 //
 // Suppose that an operator asks node-3 to leave. The planner moves its replicas away, and the leader takes its vote.
 // The Leaver then ends the application's requests, removes the node's record, and marks DataDir as left.

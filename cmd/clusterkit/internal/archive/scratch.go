@@ -86,7 +86,7 @@ func openScratchIn(fs vfs.FS, dir string) (_ *scratch, err error) {
 		FS: fs, DisableWAL: true, MemTableSize: scratchMemoryBytes, CacheSize: 3 * scratchMemoryBytes,
 		FormatMajorVersion: pebble.FormatNewest, Logger: scratchLogger{dir: dir},
 		EventListener: &pebble.EventListener{BackgroundError: fail},
-		// pebble would block a write for ever while it retries a flush to a full disk, so put waits for flushes itself.
+		// pebble would block a write forever while it retries a flush to a full disk, so put waits for flushes itself.
 		MemTableStopWritesThreshold: math.MaxInt16, L0StopWritesThreshold: math.MaxInt16,
 	}
 	options.Levels[0].FilterPolicy = bloom.FilterPolicy(10) // Most rows of a backup have no change.

@@ -515,7 +515,7 @@ func TestArchive_RefusesOnlyTheOutageAfterAWriteThatItHadNotRead(t *testing.T) {
 	}
 }
 
-// The files of the wrong year sort last for ever, and no retention by age deletes them.
+// The files of the wrong year sort last forever, and no retention by age deletes them.
 func TestArchive_ContinuesAfterItsClockWasAYearAhead(t *testing.T) {
 	t.Parallel()
 	const year = 365 * 24 * time.Hour
