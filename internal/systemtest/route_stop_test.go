@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"io"
 	"net/http"
+	"net/http/httptest"
 	"strings"
 	"testing"
 	"time"
@@ -165,5 +166,45 @@ func TestRoute_StopEndsOnlyThePollsThatTheNodeForwards(t *testing.T) {
 		wantReply(t, <-hung, 502, "may have run")
 		wantReply(t, <-brief, 200, "node-1")
 		wantReply(t, <-other, 200, "node-1")
+	})
+}
+
+// The first declaration attaches package workload to the node, and may come after the stop has begun. The route must
+// still take part in the remaining steps, or its requests would wait for a lease that the node has given up.
+func TestRoute_FirstDeclaredDuringAStopOnlyForwards(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		declare := func(ck *clusterkit.ClusterKit) http.Handler {
+			serve := func(w http.ResponseWriter, r *http.Request) { writeNodeID(ck, w, r) }
+			return workload.Route(ck, "late", queryKey, http.HandlerFunc(serve))
+		}
+		c := newOwnerCluster(t, 3, func(ck *clusterkit.ClusterKit) {
+			if ck.GetMyNodeID() != nodeID(0) {
+				declare(ck)
+			}
+		}, func(_ int, o *clusterkit.Options) { o.Withdraw = 4 * time.Second })
+		node, target := c.Node(0), "/late?key="+c.keyOn(1)
+		stopped := make(chan error, 1)
+		go func() { stopped <- node.Shutdown(t.Context()) }()
+		time.Sleep(time.Second) // The node is now withdrawing.
+
+		route := declare(node)
+		send := func() reply {
+			recorder, start := httptest.NewRecorder(), time.Now()
+			route.ServeHTTP(recorder, httptest.NewRequest("GET", target, nil))
+			if waited := time.Since(start); waited > time.Second {
+				t.Errorf("a request has waited for %v", waited)
+			}
+			return readReply(recorder.Result(), nil)
+		}
+		wantReply(t, send(), 200, "node-1")
+		for deadline := time.Now().Add(time.Minute); len(stopped) == 0 && time.Now().Before(deadline); {
+			if got := send(); got.body != "node-1" {
+				wantReply(t, got, 503, "stopping")
+			}
+			time.Sleep(time.Millisecond)
+		}
+		if err := <-stopped; err != nil {
+			t.Error(err)
+		}
 	})
 }

@@ -11,6 +11,7 @@ import (
 
 	"github.com/skshohagmiah/clusterkit"
 	"github.com/skshohagmiah/clusterkit/internal/status/lifecycle"
+	"github.com/skshohagmiah/clusterkit/internal/util/wakeup"
 )
 
 const (
@@ -130,6 +131,30 @@ func TestOwnName_AdvertisedAddressesCount(t *testing.T) {
 			})
 		})
 	}
+}
+
+// slowDNS is a podNetwork whose resolver needs three seconds for each name.
+type slowDNS struct{ podNetwork }
+
+func (n slowDNS) LookupHost(ctx context.Context, host string) ([]netip.Addr, error) {
+	if strings.HasPrefix(host, "app-") && !wakeup.Sleep(ctx, 3*time.Second) {
+		return nil, &net.DNSError{Err: "i/o timeout", Name: host, IsTimeout: true}
+	}
+	return n.podNetwork.LookupHost(ctx, host)
+}
+
+func TestOwnName_SlowAnswerIsNoMissingName(t *testing.T) {
+	runWithFixedAddresses(t, func(t *testing.T, c *cluster) {
+		pod := asPod(func(string) bool { return true })
+		first, log := c.startRecorded(0, pod, func(o *clusterkit.Options) {
+			o.Network = slowDNS{o.Network.(podNetwork)}
+		})
+		time.Sleep(time.Minute)
+		log.expect(t, 0, ownNameWarning)
+		if got := whyNotReady(first); got == "" || strings.Contains(got, "own name") {
+			t.Errorf("got the readiness %q, want only a wait for the second node", got)
+		}
+	})
 }
 
 // Behind NAT, a node's name may resolve only for the others.
