@@ -6,6 +6,8 @@ import (
 	"fmt"
 
 	"github.com/hashicorp/raft"
+
+	"github.com/skshohagmiah/clusterkit/raftstore/internal/disk"
 )
 
 // Raft notices a dead leader only after heartbeatTimeout, which is too slow for a failover. Suppose that the leader,
@@ -132,8 +134,18 @@ func (s *Store) CampaignInTerm(ctx context.Context, term uint64) (bool, error) {
 
 // newPreVoteRequest returns a pre-vote request for the current term.
 func (s *Store) newPreVoteRequest() *raft.RequestPreVoteRequest {
-	last, lastTerm, _ := s.logIndexes()
+	last := s.lastEntry()
 	return &raft.RequestPreVoteRequest{
-		RPCHeader: s.rpcHeader(), Term: s.raft.CurrentTerm(), LastLogIndex: last, LastLogTerm: lastTerm,
+		RPCHeader: s.rpcHeader(), Term: s.raft.CurrentTerm(), LastLogIndex: last.Index, LastLogTerm: last.Term,
 	}
+}
+
+// lastEntry returns the position of the last entry, which may be that of a snapshot. During a truncation of the log, it
+// may return an earlier one.
+func (s *Store) lastEntry() disk.Position {
+	var last raft.Log
+	if err := s.disk.ReadEntry(s.raft.LastIndex(), &last); err != nil {
+		return s.snapshots.Newest()
+	}
+	return disk.Position{Index: last.Index, Term: last.Term}
 }

@@ -33,7 +33,7 @@ func (s *Store) Consensus() fsm.RaftStatus {
 		status.LastContact = time.Since(lastContact).Seconds()
 	}
 	status.LeaderUUID, status.LeaderAddr = s.Leader()
-	_, _, status.SnapshotIndex = s.logIndexes()
+	status.SnapshotIndex = s.snapshots.Newest().Index
 	status.Voters = s.Voters()
 	for _, member := range s.Members() {
 		if !slices.Contains(status.Voters, member.UUID) {

@@ -192,54 +192,51 @@ func TestRecover_SingleSurvivorLeadsAndOthersRejoin(t *testing.T) {
 }
 
 func TestRecover_TwoSurvivorsOfFive(t *testing.T) {
-	inBubble(t, func(t *testing.T) {
-		c, newest, laggard, last := newDivergedCluster(t)
-		keep := []recovery.Survivor{
-			{NodeID: newest.name, Address: newest.addr},
-			{NodeID: laggard.name, Address: laggard.addr},
-		}
-		recoverDir(t, newest.dir, keep...)
-		recoverDir(t, laggard.dir, keep[1], keep[0])
-		laggard.start()
-		newest.start()
-		c.waitUntil("the member with the newest log leads", newest.store.IsLeader)
-		if got := newest.store.Voters(); len(got) != 2 {
-			t.Errorf("got voters %v, want the two survivors", got)
-		}
-		if got := appliedName(newest); got != last {
-			t.Errorf("last committed name is %q, got %q", last, got)
-		}
-		if _, err := c.commitName(newest, "after"); err != nil {
-			t.Fatal(err)
-		}
-		c.waitUntil("the laggard follows", func() bool { return appliedName(laggard) == "after" })
+	// With many uncommitted entries, the laggard's snapshot has the higher index, although the other one is newer.
+	for _, uncommitted := range []int{1, 20} {
+		t.Run(fmt.Sprint(uncommitted, " uncommitted"), func(t *testing.T) {
+			inBubble(t, func(t *testing.T) { testTwoSurvivors(t, uncommitted) })
+		})
+	}
+}
+
+func testTwoSurvivors(t *testing.T, uncommitted int) {
+	c, newest, laggard, last := newDivergedCluster(t, uncommitted)
+	keep := []recovery.Survivor{
+		{NodeID: newest.name, Address: newest.addr},
+		{NodeID: laggard.name, Address: laggard.addr},
+	}
+	recoverDir(t, newest.dir, keep...)
+	recoverDir(t, laggard.dir, keep[1], keep[0])
+	laggard.start()
+	newest.start()
+	c.waitUntil("the member with the newest log leads", newest.store.IsLeader)
+	if got := newest.store.Voters(); len(got) != 2 {
+		t.Errorf("got voters %v, want the two survivors", got)
+	}
+	if got := appliedName(newest); got != last {
+		t.Errorf("last committed name is %q, got %q", last, got)
+	}
+	for _, name := range []string{"after the recovery", "after a restart"} {
+		c.waitUntil("a leader", func() bool { return c.leader() != nil })
+		c.mustCommitName(name)
+		c.waitUntil("both have the entry", func() bool { return appliedName(laggard) == name && c.converged() })
 		a, b := encodeTopology(t, newest.store.Topology()), encodeTopology(t, laggard.store.Topology())
 		if !bytes.Equal(a, b) {
 			t.Errorf("the topologies differ:\n%s\n%s", a, b)
 		}
-	})
+		laggard.crash()
+		laggard.start()
+	}
 }
 
-// newDivergedCluster runs five voters. It partitions the leader, which appends an entry that never commits.
+// newDivergedCluster runs five voters. It partitions the leader, which appends entries that never commit.
 // The others commit a different entry in a later term. It then crashes all members, and returns the old
 // leader as laggard and the last committed name as last.
-func newDivergedCluster(t *testing.T) (c *cluster, newest, laggard *member, last string) {
+func newDivergedCluster(t *testing.T, uncommitted int) (c *cluster, newest, laggard *member, last string) {
 	t.Helper()
 	c = newCluster(t, 5, tuning{})
-	laggard = c.leader()
-	c.net.setPartitioned(laggard.addr, true)
-	commitErr := make(chan error, 1)
-	go func() {
-		_, err := c.commitName(laggard, "never committed")
-		commitErr <- err
-	}()
-	others := slices.DeleteFunc(slices.Clone(c.members), func(m *member) bool { return m == laggard })
-	c.waitUntil("a new leader", func() bool {
-		return slices.ContainsFunc(others, func(m *member) bool { return m.store.IsLeader() })
-	})
-	if err := <-commitErr; err == nil {
-		t.Fatal("a partitioned leader committed an entry")
-	}
+	laggard = c.isolateWithUncommitted(uncommitted)
 	laggard.crash()
 	last = "committed"
 	if _, err := c.commitName(c.leader(), last); err != nil {

@@ -132,3 +132,26 @@ func TestTransferLeadership_EndsIfTheSuccessorStoresNothing(t *testing.T) {
 		}
 	})
 }
+
+// See canTransferTo.
+func TestTransferLeadership_TriesALaggingVoterOnce(t *testing.T) {
+	inBubble(t, func(t *testing.T) {
+		c := newCluster(t, 3, tuning{})
+		leader, successor, other := c.members[0], c.members[1].store, c.members[2].store
+		transfer := func() error {
+			return leader.store.transferExcluding(t.Context(), map[raft.ServerID]bool{other.id: true})
+		}
+		stall, endStall := context.WithCancel(t.Context())
+		defer endStall()
+		successor.StallWrites(stall.Done())
+		c.put(leader, "key", []byte("value"))
+		wantError(t, transfer(), "transfer leadership")
+		began := time.Now()
+		if wantError(t, transfer(), "transfer leadership"); time.Since(began) > 0 {
+			t.Errorf("a second transfer to the lagging voter has blocked all commits for %v", time.Since(began))
+		}
+		endStall()
+		c.waitUntil("a transfer to the voter that has caught up", func() bool { return transfer() == nil })
+		c.waitUntil("the successor leads", successor.IsLeader)
+	})
+}

@@ -160,16 +160,5 @@ func ReplaceLog(id *disk.Identity, meta raft.SnapshotMeta, t *topology.Topology)
 		_ = sink.Cancel() // Its error would hide the original one.
 		return fmt.Errorf("raftstore: write snapshot: %w", err)
 	}
-	if err := sink.Close(); err != nil {
-		return err
-	}
-	first, err := logs.FirstIndex()
-	if err != nil || first == 0 {
-		return err
-	}
-	last, err := logs.LastIndex()
-	if err != nil {
-		return err
-	}
-	return logs.DeleteRange(first, last)
+	return sink.Close() // It deletes the entries, because the snapshot ends after them.
 }

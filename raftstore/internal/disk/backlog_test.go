@@ -45,8 +45,8 @@ func TestDefer_WritesInOrderWhenSomethingMustBeDurable(t *testing.T) {
 			[]string{"CurrentTerm", "1-3", "4-10"},
 		},
 		{
-			"a vote", func(l *Log) error { return l.SetUint64(keyVoteTerm, 1) },
-			[]string{"CurrentTerm", "1-3", "LastVoteTerm"},
+			"a vote", func(l *Log) error { return storeVote(l, 1, "a") },
+			[]string{"CurrentTerm", "1-3", "LastVoteCand", "LastVoteTerm"},
 		},
 		{
 			"a term of a voter", func(l *Log) error { l.Defer(0); return l.SetUint64(keyTerm, 2) },

@@ -10,6 +10,7 @@ import (
 	"os"
 	"path/filepath"
 	"strings"
+	"sync"
 
 	"github.com/hashicorp/go-hclog"
 	"github.com/hashicorp/raft"
@@ -24,8 +25,12 @@ import (
 // checksum of those fields as a header in front of the state. The header is not sent to peers.
 type Snapshots struct {
 	*raft.FileSnapshotStore
-	dir string
-	log *Log // records the index of each completed snapshot
+	dir     string
+	log     *Log          // records the index of each completed snapshot
+	entries raft.LogStore // log, or the cache through which Raft reads it
+
+	mu     sync.Mutex
+	newest Position
 }
 
 var _ raft.SnapshotStore = (*Snapshots)(nil)
@@ -45,15 +50,17 @@ const MaxSnapshotBytes = 1 << 30
 
 // OpenSnapshots opens the snapshots in the DataDir of log. It returns an error unless they and the log together
 // contain every entry that this node has stored. It removes unusable snapshots, and reports corrupt ones to logger.
-func OpenSnapshots(log *Log, logger *slog.Logger, raftLogger hclog.Logger) (*Snapshots, error) {
+// cached is the cache in front of log, which must forget the entries that a snapshot replaces.
+func OpenSnapshots(log *Log, cached raft.LogStore, logger *slog.Logger, raftLogger hclog.Logger) (*Snapshots, error) {
 	s, err := NewSnapshots(log, raftLogger)
 	if err != nil {
 		return nil, fmt.Errorf("raftstore: open %s: %w: DataDir must be writable", log.identity.path(SnapshotDir), err)
 	}
+	s.entries = cached
 	if err := s.verifyAndPrune(logger); err != nil {
 		return nil, err
 	}
-	return s, nil
+	return s, s.discardReplacedEntries(s.newest) // A crash may have interrupted the installation of that snapshot.
 }
 
 // NewSnapshots is like OpenSnapshots, but neither verifies nor removes a snapshot.
@@ -67,7 +74,24 @@ func NewSnapshots(log *Log, logger hclog.Logger) (*Snapshots, error) {
 	if err != nil {
 		return nil, err
 	}
-	return &Snapshots{FileSnapshotStore: files, dir: filepath.Join(dir, SnapshotDir), log: log}, nil
+	return &Snapshots{FileSnapshotStore: files, dir: filepath.Join(dir, SnapshotDir), log: log, entries: log}, nil
+}
+
+// Newest returns the last entry of the newest snapshot, or the zero Position if there is none.
+func (s *Snapshots) Newest() Position {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.newest
+}
+
+// advance records a completed snapshot, and reports whether it is the newest.
+func (s *Snapshots) advance(end Position) bool {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if end.After(s.newest) {
+		s.newest = end
+	}
+	return s.newest == end
 }
 
 // snapshotHeader returns the header that precedes a snapshot's state. It encodes the fields itself, because
@@ -99,7 +123,7 @@ func (s *Snapshots) Create(
 	if _, err := sink.Write(head); err != nil {
 		return nil, errors.Join(err, sink.Cancel())
 	}
-	return &snapshotSink{SnapshotSink: sink, store: s, term: term, index: index}, nil
+	return &snapshotSink{SnapshotSink: sink, store: s, end: Position{Index: index, Term: term}}, nil
 }
 
 // removeUnfinished removes the files of a failed snapshot. Raft leaves them behind when the disk is full.
@@ -117,7 +141,7 @@ func (s *Snapshots) removeUnfinished(term, index uint64) error {
 type snapshotSink struct {
 	raft.SnapshotSink
 	store          *Snapshots
-	term, index    uint64
+	end            Position
 	versionAdopted bool
 }
 
@@ -135,13 +159,20 @@ func (s *snapshotSink) Write(b []byte) (int, error) {
 
 func (s *snapshotSink) Close() error {
 	if err := s.SnapshotSink.Close(); err != nil {
-		return errors.Join(err, s.store.removeUnfinished(s.term, s.index))
+		return errors.Join(err, s.store.removeUnfinished(s.end.Term, s.end.Index))
 	}
-	return s.store.log.SetUint64(keySnapshot, s.index) // lets OpenSnapshots detect a lost snapshot
+	// The leader's snapshot can overtake this node's own. Raft would take the one that ends last for the newer one.
+	if !s.store.advance(s.end) {
+		return errors.New("raftstore: a newer snapshot has been stored meanwhile")
+	}
+	if err := s.store.log.SetUint64(keySnapshot, s.end.Index); err != nil { // lets OpenSnapshots detect a lost snapshot
+		return err
+	}
+	return s.store.discardReplacedEntries(s.end)
 }
 
 func (s *snapshotSink) Cancel() error {
-	return errors.Join(s.SnapshotSink.Cancel(), s.store.removeUnfinished(s.term, s.index))
+	return errors.Join(s.SnapshotSink.Cancel(), s.store.removeUnfinished(s.end.Term, s.end.Index))
 }
 
 // Open implements raft.SnapshotStore. It verifies the header, and returns the state without it.
@@ -214,12 +245,14 @@ func (s *Snapshots) Scan() (SnapshotScan, error) {
 		case err != nil:
 			result.Problems = append(result.Problems,
 				fmt.Sprintf("%s cannot be read: %v: upgrade this node to the version that wrote it", path, err))
-		case meta.Index >= result.Meta.Index:
+		case !endOf(&result.Meta).After(endOf(meta)): // the order in which Raft picks the snapshot to restore
 			result.Topology, result.Meta = t, *meta
 		}
 	}
 	return result, nil
 }
+
+func endOf(meta *raft.SnapshotMeta) Position { return Position{Index: meta.Index, Term: meta.Term} }
 
 // verifyAndPrune checks that the snapshots and the log together contain every entry that this node has
 // stored. It then removes unfinished snapshots, and corrupt ones, which Raft would otherwise try to send to
@@ -234,6 +267,7 @@ func (s *Snapshots) verifyAndPrune(logger *slog.Logger) error {
 		return fmt.Errorf("raftstore: %s and %s are inconsistent: %s: %s", s.log.path, s.dir, reasons,
 			AdviceFor(reasons))
 	}
+	s.newest = endOf(&scan.Meta)
 	for path, corruptionErr := range scan.removable {
 		if corruptionErr != nil {
 			logger.Warn("removing a corrupt snapshot; the log or another snapshot covers it",

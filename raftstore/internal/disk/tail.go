@@ -123,7 +123,11 @@ func (l *Log) writeTail(last uint64, entries ...*raft.Log) error {
 
 // finishTruncation deletes any entries after index last.
 func (l *Log) finishTruncation(last uint64) error {
-	if err := l.store.GetLog(last+1, new(raft.Log)); errors.Is(err, raft.ErrLogNotFound) {
+	first, err := l.firstIndex() // If the truncation empties the log, last is 0, and the entries may begin anywhere.
+	if err != nil {
+		return err
+	}
+	if err := l.store.GetLog(max(first, last+1), new(raft.Log)); errors.Is(err, raft.ErrLogNotFound) {
 		return nil
 	}
 	return l.store.DeleteRange(last+1, tailIndex-1)
@@ -139,7 +143,7 @@ func (l *Log) truncateTail(first uint64) error {
 	if firstStored == 0 || first <= firstStored {
 		return l.writeTail(0)
 	}
-	return l.writeTail(min(first-1, l.tail.Load())) // StoreLogs leaves no gap, so that entry exists.
+	return l.writeTail(min(first-1, l.tail.Load())) // The log has no gap, so that entry exists.
 }
 
 // verifyLog checks that every entry after the snapshot index exists and is intact. Entries up to that index

@@ -43,24 +43,28 @@ func makeEntries(from, to uint64) (out []*raft.Log) {
 
 func TestTail_CompletesInterruptedTruncation(t *testing.T) {
 	t.Parallel()
-	id := newTestIdentity(t)
-	l := openTestLog(t, id, func(s Backend) Backend { return failingDeleteStore{s} })
-	if err := l.StoreLogs(makeEntries(1, 9)); err != nil {
-		t.Fatal(err)
-	}
-	if err := l.DeleteRange(6, 9); err == nil {
-		t.Fatal("the deletion did not fail")
-	}
-	if err := l.Close(); err != nil {
-		t.Fatal(err)
-	}
-	l = openTestLog(t, id, nil)
-	defer func() { _ = l.Close() }()
-	if last, err := l.LastIndex(); err != nil || last != 5 {
-		t.Errorf("last index %d, %v; want 5", last, err)
-	}
-	if err := l.GetLog(6, new(raft.Log)); !errors.Is(err, raft.ErrLogNotFound) {
-		t.Errorf("entry 6 after its truncation: %v", err)
+	for from, wantLast := range map[uint64]uint64{6: 5, 3: 0} { // The log has the entries 3 to 9.
+		id := newTestIdentity(t)
+		l := openTestLog(t, id, func(s Backend) Backend { return failingDeleteStore{s} })
+		if err := l.StoreLogs(makeEntries(3, 9)); err != nil {
+			t.Fatal(err)
+		}
+		if err := l.DeleteRange(from, 9); err == nil {
+			t.Fatal("the deletion did not fail")
+		}
+		if err := l.Close(); err != nil {
+			t.Fatal(err)
+		}
+		l = openTestLog(t, id, nil)
+		if last, err := l.LastIndex(); err != nil || last != wantLast {
+			t.Errorf("truncated from %d: last index %d, %v; want %d", from, last, err, wantLast)
+		}
+		if err := l.GetLog(from, new(raft.Log)); !errors.Is(err, raft.ErrLogNotFound) {
+			t.Errorf("entry %d after its truncation: %v", from, err)
+		}
+		if err := l.Close(); err != nil {
+			t.Fatal(err)
+		}
 	}
 }
 
@@ -81,12 +85,8 @@ func TestTail_TracksLastIndex(t *testing.T) {
 		func(s raft.LogStore) error { return s.DeleteRange(18, 20) }, // conflict with a new leader's log
 		func(s raft.LogStore) error { return s.StoreLogs(makeEntries(18, 19)) },
 		func(s raft.LogStore) error { return s.DeleteRange(50, 60) }, // beyond the end
-		func(s raft.LogStore) error { // An append after an installed snapshot also deletes the old entries.
-			if s == plain {
-				return errors.Join(s.DeleteRange(6, 19), s.StoreLogs(makeEntries(100, 103)))
-			}
-			return s.StoreLogs(makeEntries(100, 103))
-		},
+		func(s raft.LogStore) error { return s.DeleteRange(6, 99) },  // a snapshot that ends after the log
+		func(s raft.LogStore) error { return s.StoreLogs(makeEntries(100, 103)) },
 		func(s raft.LogStore) error { return s.DeleteRange(100, 103) }, // all remaining entries
 		func(s raft.LogStore) error { return s.StoreLogs(makeEntries(104, 105)) },
 		func(s raft.LogStore) error { return s.DeleteRange(104, 200) },

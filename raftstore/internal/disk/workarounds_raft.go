@@ -17,3 +17,34 @@ func (h *Health) stop(err error) error {
 	runtime.Goexit()
 	return err
 }
+
+// writeVote stores a vote, so that a crash leaves either all of it or nothing that counts.
+//
+// Raft stores the vote's term first, and then the candidate. After a crash in between, the node would seem to have
+// given this term's vote to its previous candidate, and would repeat that vote without comparing the logs. So the
+// candidate comes first here. Until the term follows, the vote belongs to an earlier term than the stored current one,
+// and Raft ignores it.
+//
+// Upstream: https://github.com/hashicorp/raft/issues/661. Remove this when persistVote makes one write.
+func (l *Log) writeVote(candidate []byte) error {
+	if err := l.writeValue(keyVotedFor, candidate); err != nil {
+		return err
+	}
+	return l.writeValue(keyVoteTerm, l.voteTerm)
+}
+
+// discardReplacedEntries deletes the entries up to the end of a snapshot, unless the log has the snapshot's last entry.
+// Only that proves them to be the committed ones (section 7 of the Raft paper). Raft would keep them, and later send
+// them to others as committed. Keeping them could also leave a gap in the log.
+//
+// Later entries stay, because Raft caches the last index, and must find that entry. They conflict with those of any
+// leader, so Raft replaces them with the first entry that it receives.
+//
+// Upstream: https://github.com/hashicorp/raft/issues/697. Remove this when installSnapshot discards such a log.
+func (s *Snapshots) discardReplacedEntries(end Position) error {
+	first, err := s.entries.FirstIndex()
+	if err != nil || first == 0 || first > end.Index || s.log.Has(end) {
+		return err
+	}
+	return s.entries.DeleteRange(first, end.Index)
+}

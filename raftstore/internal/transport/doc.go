@@ -9,9 +9,10 @@
 //  2. It takes a pooled connection, or dials and authenticates one. A new connection starts with a preamble that has
 //     the receiver's UUID and the cluster ID. Any other server closes it.
 //  3. The receiver reads the request within a time and size limit, validates it, and authenticates the sender.
-//  4. Raft handles the request. The sender records the replication progress from the response in its [Tracker].
+//  4. Raft's main loop handles the request. The sender records the progress from the response in its [Tracker].
 //
 // A connection has one sender and at most one request in flight, so responses need no IDs. When a peer restarts, its
 // pooled connections fail, and the sender repeats the request on a new one. When a leader's disk stalls, step 1 stops
-// its heartbeats, and the other voters elect a new leader.
+// its heartbeats, and the other voters elect a new leader. When a follower's disk stalls, the transport answers the
+// heartbeats, and the leader stays.
 package transport

@@ -21,6 +21,7 @@ type Progress struct {
 	Match       uint64    // the peer's log matches the leader's up to this index
 	sentCommit  uint64    // the highest commit index sent to the peer
 	LastContact time.Time // the time of the peer's last successful response
+	Offered     bool      // whether the leader has tried to transfer the leadership to the peer
 }
 
 // BeginTerm discards the progress of earlier terms.
@@ -68,6 +69,15 @@ func (p *Tracker) ClaimCommitNotice(id raft.ServerID, term, commit uint64) bool 
 	peer.sentCommit = commit
 	p.byID[id] = peer
 	return true
+}
+
+// RecordOffer sets Progress.Offered for the rest of the term. The peer must have responded before.
+func (p *Tracker) RecordOffer(id raft.ServerID) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	peer := p.byID[id]
+	peer.Offered = true
+	p.byID[id] = peer
 }
 
 // Get returns a peer's progress, and how long the peer has been silent during this term.

@@ -2,6 +2,7 @@ package transport
 
 import (
 	"bufio"
+	"bytes"
 	"context"
 	"errors"
 	"fmt"
@@ -96,7 +97,7 @@ func (t *Transport) serve(in *inbound) error {
 		}
 		resp, ok := t.handleRequest(in, rpc)
 		if !ok {
-			return nil // Raft has stopped
+			return nil // Raft has stopped, or the connection has failed
 		}
 		errorText := ""
 		if resp.Error != nil {
@@ -104,7 +105,7 @@ func (t *Transport) serve(in *inbound) error {
 		}
 		err = errors.Join(in.SetWriteDeadline(time.Now().Add(responseWriteTimeout)), enc.Encode(errorText),
 			enc.Encode(resp.Response), w.Flush())
-		// Raft may not have read all of a snapshot's data, so the connection cannot be reused.
+		// The data of a rejected snapshot is still unread, so the connection cannot be reused.
 		if err != nil || rpc.Reader != nil {
 			return err
 		}
@@ -137,7 +138,7 @@ func readRequest(r *bufio.Reader, dec *codec.Decoder) (rpc raft.RPC, err error) 
 }
 
 // handleRequest validates an incoming request and returns its response. It passes the request to Raft unless
-// it or the Interceptor responds instead. It returns false if Raft has stopped.
+// it or the Interceptor responds instead. It returns false if Raft has stopped, or the request is incomplete.
 func (t *Transport) handleRequest(from *inbound, rpc raft.RPC) (raft.RPCResponse, bool) {
 	if rejection, err := t.config.validateRequest(from, rpc); err != nil {
 		return raft.RPCResponse{Response: rejection, Error: err}, true
@@ -145,36 +146,49 @@ func (t *Transport) handleRequest(from *inbound, rpc raft.RPC) (raft.RPCResponse
 	if grant := t.config.grantPreVote(rpc); grant != nil {
 		return raft.RPCResponse{Response: grant}, true
 	}
-	if intercept := t.interceptor.Load(); intercept != nil {
-		if resp := (*intercept)(t.ctx, rpc); resp != nil {
-			return *resp, true
+	if isHeartbeat(rpc) {
+		return t.Dispatch(rpc)
+	}
+	if rpc.Reader != nil { // A slow or hung sender must not block Raft's main loop.
+		state, err := io.ReadAll(rpc.Reader)
+		if err != nil {
+			return raft.RPCResponse{}, false
 		}
+		rpc.Reader = bytes.NewReader(state)
+	}
+	t.turn <- struct{}{}
+	defer func() { <-t.turn }()
+	if resp := (*t.interceptor.Load())(t.ctx, rpc); resp != nil {
+		return *resp, true
 	}
 	return t.Dispatch(rpc)
 }
 
-// Dispatch passes a request to the local Raft instance and waits for the response. Heartbeats bypass the
-// request queue. It returns false if the transport is closed or the storage has failed.
+// Dispatch passes a request to Raft's main loop and waits for the response. It answers a heartbeat itself if the loop
+// is busy; see heartbeatPatience. It returns false if the transport is closed or the storage has failed.
 func (t *Transport) Dispatch(rpc raft.RPC) (resp raft.RPCResponse, ok bool) {
 	respChan := make(chan raft.RPCResponse, 1)
 	rpc.RespChan = respChan
-	if handler := t.heartbeatHandler.Load(); handler != nil && isHeartbeat(rpc) {
-		(*handler)(rpc)
-	} else {
+	busy := time.After(heartbeatPatience)
+	for requests := t.requests; ; {
 		select {
-		case t.requests <- rpc:
+		case requests <- rpc:
+			requests = nil
+		case resp = <-respChan:
+			return resp, t.config.Health.Err() == nil
+		case <-busy:
+			if term := t.config.Term(); isHeartbeat(rpc) && term == rpc.Command.(*raft.AppendEntriesRequest).Term {
+				resp.Response = &raft.AppendEntriesResponse{RPCHeader: responseHeader, Term: term, Success: true}
+				return resp, t.config.Health.Err() == nil
+			}
 		case <-t.ctx.Done():
 			return resp, false
 		}
 	}
-	select {
-	case resp = <-respChan:
-	case <-t.ctx.Done():
-		return resp, false
-	}
-	storageErr := t.config.Health.Err()
-	return resp, storageErr == nil
 }
+
+// responseHeader is the header of the responses that the transport gives in place of Raft.
+var responseHeader = raft.RPCHeader{ProtocolVersion: raft.ProtocolVersionMax}
 
 // isHeartbeat reports whether a request is a heartbeat, by the same rule as raft.NetworkTransport.
 func isHeartbeat(rpc raft.RPC) bool {

@@ -1,6 +1,7 @@
 package transport
 
 import (
+	"bytes"
 	"context"
 	"io"
 	"net"
@@ -26,6 +27,7 @@ type Config struct {
 		Check() error
 		Err() error
 	}
+	Term    func() uint64 // returns Raft's current term; not called before Serve
 	Streams Streams       // closed by Transport.Close
 	Address string        // the host:port at which the other nodes reach Streams
 	Stored  chan struct{} // signaled when a peer has stored entries; capacity 1
@@ -43,13 +45,13 @@ type Transport struct {
 	// Peers holds the progress that the responses to this node's requests have reported.
 	Peers Tracker
 
-	config           Config
-	requests         chan raft.RPC                  // incoming requests, consumed by Raft
-	heartbeatHandler atomic.Pointer[func(raft.RPC)] // Raft's fast path for heartbeats; initially nil
-	ctx              context.Context                // canceled by Close
-	cancel           context.CancelFunc
+	config   Config
+	requests chan raft.RPC   // incoming requests, consumed by Raft
+	turn     chan struct{}   // a semaphore of size 1, held from the Interceptor to Raft's response
+	ctx      context.Context // canceled by Close
+	cancel   context.CancelFunc
 
-	interceptor atomic.Pointer[Interceptor] // nil until Raft has started
+	interceptor atomic.Pointer[Interceptor] // set before Serve
 
 	mu       sync.Mutex
 	idle     []*stream      // the connection pool, most recently used last
@@ -62,13 +64,15 @@ var (
 	_ raft.WithClose   = (*Transport)(nil)
 )
 
-// New returns a Transport that accepts connections until Close.
+// New returns a Transport that can send requests. Call Serve once Raft can handle those of its peers.
 func New(c Config) *Transport {
-	t := &Transport{config: c, requests: make(chan raft.RPC)}
+	t := &Transport{config: c, requests: make(chan raft.RPC), turn: make(chan struct{}, 1)}
 	t.ctx, t.cancel = context.WithCancel(context.Background())
-	t.handlers.Go(t.acceptLoop)
 	return t
 }
+
+// Serve starts to accept connections, until Close. Call Intercept first.
+func (t *Transport) Serve() { t.handlers.Go(t.acceptLoop) }
 
 // Close implements raft.WithClose. It closes the listener and every connection, and may be called more than
 // once. It does not block.
@@ -80,8 +84,9 @@ func (t *Transport) Close() error {
 // Wait blocks until the Transport's goroutines have exited. Call Close first.
 func (t *Transport) Wait() { t.handlers.Wait() }
 
-// Interceptor sees a peer's valid request before Raft does. It returns nil to pass the request on, or else the
-// response. It is called concurrently, and ctx is canceled when the Transport closes.
+// Interceptor sees a peer's valid request before Raft does, unless it is a heartbeat. It returns nil to pass the
+// request on, or else the response. It sees the next request only after Raft has handled this one, so no peer can
+// change the log in between. It must return when ctx is canceled, which happens when the Transport closes.
 type Interceptor func(ctx context.Context, rpc raft.RPC) *raft.RPCResponse
 
 // Intercept sets the Interceptor.
@@ -100,17 +105,14 @@ func (t *Transport) resolveAddress(id raft.ServerID, fallback raft.ServerAddress
 	return ServerAddress(id, HostPort(id, fallback))
 }
 
-// AppendEntries implements raft.Transport. It may send only a prefix of the entries; see limitBatchSize.
+// AppendEntries implements raft.Transport. It may send only a prefix of the entries; see limitRequest.
 func (t *Transport) AppendEntries(
 	id raft.ServerID, addr raft.ServerAddress, args *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse,
 ) error {
-	size := limitBatchSize(args)
+	size := limitRequest(args)
 	err := t.call(id, addr, rpcAppendEntries, args, resp, size)
 	if err == nil && resp.Success {
-		match := args.PrevLogEntry
-		if n := len(args.Entries); n > 0 {
-			match = args.Entries[n-1].Index
-		}
+		match := args.PrevLogEntry + uint64(len(args.Entries))
 		t.Peers.recordResponse(id, args.Term, match, args.LeaderCommitIndex)
 		if len(args.Entries) > 0 {
 			wakeup.Signal(t.config.Stored)
@@ -178,11 +180,10 @@ func (t *Transport) EncodePeer(id raft.ServerID, addr raft.ServerAddress) []byte
 	return []byte(addr)
 }
 
-// DecodePeer implements raft.Transport.
-func (t *Transport) DecodePeer(addr []byte) raft.ServerAddress { return raft.ServerAddress(addr) }
+// DecodePeer implements raft.Transport. It removes the ID from an address that ServerAddress has made.
+func (t *Transport) DecodePeer(addr []byte) raft.ServerAddress {
+	return raft.ServerAddress(addr[bytes.IndexByte(addr, '@')+1:])
+}
 
 // Consumer implements raft.Transport.
 func (t *Transport) Consumer() <-chan raft.RPC { return t.requests }
-
-// SetHeartbeatHandler implements raft.Transport.
-func (t *Transport) SetHeartbeatHandler(handler func(raft.RPC)) { t.heartbeatHandler.Store(&handler) }

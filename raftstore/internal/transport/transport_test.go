@@ -7,6 +7,7 @@ import (
 	"io"
 	"net"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/hashicorp/go-hclog"
@@ -47,13 +48,19 @@ func (l loopback) Close() error {
 
 func (loopback) Addr() net.Addr { return nil }
 
+// loopbackTerm is the current term of the Transport that newLoopback returns.
+const loopbackTerm = 5
+
 // newLoopback returns a Transport that is its own peer and grants every pre-vote.
 func newLoopback(t *testing.T) (*Transport, Streams) {
 	streams := make(loopback)
 	trans := New(Config{
 		Identity: healthyNode{}, Health: healthyNode{}, Streams: streams, Address: "a:1",
 		Logger: hclog.NewNullLogger(), LeaderSilent: func(uint64) bool { return true },
+		Term: func() uint64 { return loopbackTerm },
 	})
+	trans.Intercept(func(context.Context, raft.RPC) *raft.RPCResponse { return nil })
+	trans.Serve()
 	t.Cleanup(func() {
 		_ = trans.Close()
 		trans.Wait()
@@ -184,5 +191,38 @@ func TestServe_ClosesConnectionOnPartialRequest(t *testing.T) {
 			}
 			_ = conn.Close()
 		}
+	})
+}
+
+func TestServe_HungSnapshotBlocksNoOtherRequest(t *testing.T) {
+	t.Parallel()
+	bubble.Test(t, func(t *testing.T) {
+		trans, _ := newLoopback(t)
+		state, hungSender := io.Pipe()
+		snapshot := validSnapshot().Command.(*raft.InstallSnapshotRequest)
+		snapshot.Size = 4 * streamBufferSize
+		sent := make(chan error)
+		go func() {
+			sent <- trans.InstallSnapshot("u-1", "a:1", snapshot, new(raft.InstallSnapshotResponse), state)
+		}()
+		if _, err := hungSender.Write(make([]byte, snapshot.Size/2)); err != nil {
+			t.Fatal(err)
+		}
+		synctest.Wait()
+
+		go func() {
+			sent <- trans.RequestVote("u-1", "a:1", &raft.RequestVoteRequest{RPCHeader: testHeader},
+				new(raft.RequestVoteResponse))
+		}()
+		rpc := <-trans.Consumer()
+		if _, ok := rpc.Command.(*raft.RequestVoteRequest); !ok {
+			t.Errorf("Raft has got a %T first, want the vote request", rpc.Command)
+		}
+		rpc.Respond(new(raft.RequestVoteResponse), nil)
+		if err := <-sent; err != nil {
+			t.Errorf("the vote request has failed: %v", err)
+		}
+		hungSender.CloseWithError(errors.New("the sender has crashed"))
+		wantError(t, <-sent, "the sender has crashed")
 	})
 }

@@ -67,9 +67,7 @@ func (c *Config) grantPreVote(rpc raft.RPC) any {
 	if !ok || c.LeaderSilent == nil || !c.LeaderSilent(req.Term) {
 		return nil
 	}
-	return &raft.RequestPreVoteResponse{
-		RPCHeader: raft.RPCHeader{ProtocolVersion: raft.ProtocolVersionMax}, Term: req.Term, Granted: true,
-	}
+	return &raft.RequestPreVoteResponse{RPCHeader: responseHeader, Term: req.Term, Granted: true}
 }
 
 // protocol holds the invariants that every request from a ClusterKit node satisfies.

@@ -10,25 +10,44 @@ import (
 
 // This file adds features that hashicorp/raft lacks as of v1.7.3.
 
+// SetHeartbeatHandler implements raft.Transport. It ignores the handler, so that only Raft's main loop changes the term
+// and the role.
+//
+// The handler would do both on the connection's goroutine. Suppose that a candidate waits for the votes of term 5, and
+// that the leader of term 6 sends a heartbeat. The handler moves the node to term 6, but does not wake the main loop,
+// which goes on counting. The next late vote then makes the node a second leader of term 6.
+//
+// Upstream: https://github.com/hashicorp/raft/issues/695. Use the handler when it changes no state.
+func (t *Transport) SetHeartbeatHandler(func(raft.RPC)) {}
+
+// heartbeatPatience is how long a heartbeat of the current term waits for Raft's main loop, which blocks during each
+// write. The transport then answers it, and changes nothing. Otherwise a leader would step down whenever the disks of a
+// majority stalled for a second, and all leases would end, although no election can succeed without those disks.
+//
+// The answer says only that this node is still in the leader's term. It acknowledges no entry.
+const heartbeatPatience = 50 * time.Millisecond
+
 // maxAppendBytes is the approximate size limit of the entries in one AppendEntries request. A failed request
 // is resent in full, so small requests lose less progress on a slow network.
 const maxAppendBytes = 512 << 10
 
-// limitBatchSize truncates the entries of a request to maxAppendBytes, and returns their size in bytes. It
-// always keeps the first entry. After a successful response, Raft continues after the last entry that remains
-// in the request.
+// limitRequest truncates the entries of a request to maxAppendBytes, and returns their size in bytes. It always keeps
+// the first entry. After a successful response, Raft continues after the last entry that remains in the request.
 //
-// Upstream: Config.MaxAppendEntries limits the number of entries, not their size. Remove this when Config has
-// a limit in bytes.
-func limitBatchSize(args *raft.AppendEntriesRequest) (size int) {
+// It also lowers the commit index to that entry, because the receiver compares no later one with the leader's. Raft
+// would commit up to the end of the receiver's log, where a former leader's entries may remain.
+//
+// Upstream: Config.MaxAppendEntries limits the number of entries, not their size. Remove this when Config has a limit
+// in bytes, and appendEntries in raft.go commits nothing beyond the request.
+func limitRequest(args *raft.AppendEntriesRequest) (size int) {
 	for i, e := range args.Entries {
 		if size+len(e.Data) > maxAppendBytes && i > 0 {
 			args.Entries = args.Entries[:i]
-			args.LeaderCommitIndex = min(args.LeaderCommitIndex, args.Entries[i-1].Index)
 			break
 		}
 		size += len(e.Data)
 	}
+	args.LeaderCommitIndex = min(args.LeaderCommitIndex, args.PrevLogEntry+uint64(len(args.Entries)))
 	return size
 }
 
