@@ -6,6 +6,7 @@ import (
 	"slices"
 	"sync"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/hashicorp/raft"
@@ -52,7 +53,7 @@ func TestSnapshot_ReplacesTheUncommittedEntriesOfAFormerLeader(t *testing.T) {
 			return former.store.intercept(ctx, rpc)
 		})
 		c.net.setPartitioned(former.addr, false)
-		c.waitUntil("the former leader has caught up", func() bool { return appliedName(former) == "after the snapshot" })
+		c.waitUntil("it has caught up", func() bool { return appliedName(former) == "after the snapshot" })
 		if got, want := former.store.snapshots.Newest(), leader.snapshots.Newest(); got != want {
 			t.Errorf("the former leader has the snapshot %+v, want %+v", got, want)
 		}
@@ -138,6 +139,31 @@ func TestElection_SucceedsAlthoughAVoterHasMissedThePromotionOfTheCandidate(t *t
 		leader.crash()
 		c.net.setPartitioned(laggard.addr, false)
 		c.waitUntil("the new voter leads", promoted.store.IsLeader)
+	})
+}
+
+func TestElection_SucceedsAlthoughTheLeaderFailsDuringADemotion(t *testing.T) {
+	inBubble(t, func(t *testing.T) {
+		c := newCluster(t, 3, tuning{})
+		leader, demoted := c.leader(), c.add("node-4", tuning{})
+		c.register(demoted)
+		promotion := VoterChange{Action: Promote, UUID: demoted.id.UUID(), Address: demoted.addr}
+		if err := leader.store.changeVoters(t.Context(), promotion, 0); err != nil {
+			t.Fatal(err)
+		}
+		synctest.Wait()
+		for _, m := range c.members[:3] {
+			c.net.setPartitioned(m.addr, m != leader)
+		}
+		demotion := VoterChange{Action: Demote, UUID: promotion.UUID}
+		if err := leader.store.changeVoters(t.Context(), demotion, 0); err == nil {
+			t.Fatal("the demotion is committed, so the test proves nothing")
+		}
+		leader.crash()
+		for _, m := range c.members {
+			c.net.setPartitioned(m.addr, false)
+		}
+		c.waitUntil("three of four voters have a leader", func() bool { return c.leader() != nil })
 	})
 }
 

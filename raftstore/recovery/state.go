@@ -43,7 +43,7 @@ func readState(id *disk.Identity) (_ State, err error) {
 	defer func() { err = errors.Join(err, logs.Close()) }()
 	state := State{Topology: &topology.Topology{}}
 	if _, err := os.Stat(snapshots); !errors.Is(err, fs.ErrNotExist) { // the node may never have taken a snapshot
-		snaps, err := disk.NewSnapshots(logs, hclog.NewNullLogger())
+		snaps, err := disk.NewSnapshots(logs, logs, hclog.NewNullLogger())
 		if err != nil {
 			return State{}, fmt.Errorf("raftstore: open %s: %w: run as the node's OS user", snapshots, err)
 		}
@@ -145,7 +145,7 @@ func ReplaceLog(id *disk.Identity, meta raft.SnapshotMeta, t *topology.Topology)
 		return err
 	}
 	defer func() { err = errors.Join(err, logs.Close()) }()
-	snaps, err := disk.NewSnapshots(logs, hclog.NewNullLogger())
+	snaps, err := disk.NewSnapshots(logs, logs, hclog.NewNullLogger())
 	if err != nil {
 		return err
 	}

@@ -15,8 +15,9 @@
 //  3. [OpenSnapshots] checks that a snapshot and the entries after it reach both indexes without a gap.
 //
 // No record becomes durable before the data that it requires. A crash can therefore leave surplus data, but never
-// looks like a loss. The next start removes a half-created log file, an unfinished snapshot, and the entries of an
-// interrupted truncation. The checks cannot detect an intact, older copy of the same node's files.
+// looks like a loss. The next start removes a half-created log file, an unfinished snapshot, the entries that a
+// snapshot has replaced, and those of an interrupted truncation. The checks cannot detect an intact, older copy of the
+// same node's files.
 //
 // While Raft runs, [Health] reports failed and stalled writes. Package raftstore/recovery opens the DataDir of a
 // stopped node with [ReadExistingIdentity] and [OpenLogReadOnly].

@@ -50,13 +50,12 @@ const MaxSnapshotBytes = 1 << 30
 
 // OpenSnapshots opens the snapshots in the DataDir of log. It returns an error unless they and the log together
 // contain every entry that this node has stored. It removes unusable snapshots, and reports corrupt ones to logger.
-// cached is the cache in front of log, which must forget the entries that a snapshot replaces.
+// cached is log, or the cache in front of it, which must forget the entries that a snapshot replaces.
 func OpenSnapshots(log *Log, cached raft.LogStore, logger *slog.Logger, raftLogger hclog.Logger) (*Snapshots, error) {
-	s, err := NewSnapshots(log, raftLogger)
+	s, err := NewSnapshots(log, cached, raftLogger)
 	if err != nil {
 		return nil, fmt.Errorf("raftstore: open %s: %w: DataDir must be writable", log.identity.path(SnapshotDir), err)
 	}
-	s.entries = cached
 	if err := s.verifyAndPrune(logger); err != nil {
 		return nil, err
 	}
@@ -64,7 +63,7 @@ func OpenSnapshots(log *Log, cached raft.LogStore, logger *slog.Logger, raftLogg
 }
 
 // NewSnapshots is like OpenSnapshots, but neither verifies nor removes a snapshot.
-func NewSnapshots(log *Log, logger hclog.Logger) (*Snapshots, error) {
+func NewSnapshots(log *Log, cached raft.LogStore, logger hclog.Logger) (*Snapshots, error) {
 	dir := log.identity.dir
 	// Create the directory with private permissions first, because Raft makes its files world-readable.
 	if err := fsutil.EnsurePrivateDir(filepath.Join(dir, SnapshotDir)); err != nil {
@@ -74,7 +73,7 @@ func NewSnapshots(log *Log, logger hclog.Logger) (*Snapshots, error) {
 	if err != nil {
 		return nil, err
 	}
-	return &Snapshots{FileSnapshotStore: files, dir: filepath.Join(dir, SnapshotDir), log: log, entries: log}, nil
+	return &Snapshots{FileSnapshotStore: files, dir: filepath.Join(dir, SnapshotDir), log: log, entries: cached}, nil
 }
 
 // Newest returns the last entry of the newest snapshot, or the zero Position if there is none.

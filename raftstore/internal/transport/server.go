@@ -97,7 +97,7 @@ func (t *Transport) serve(in *inbound) error {
 		}
 		resp, ok := t.handleRequest(in, rpc)
 		if !ok {
-			return nil // Raft has stopped, or the connection has failed
+			return nil // Raft has stopped
 		}
 		errorText := ""
 		if resp.Error != nil {
@@ -138,7 +138,7 @@ func readRequest(r *bufio.Reader, dec *codec.Decoder) (rpc raft.RPC, err error) 
 }
 
 // handleRequest validates an incoming request and returns its response. It passes the request to Raft unless
-// it or the Interceptor responds instead. It returns false if Raft has stopped, or the request is incomplete.
+// it or the Interceptor responds instead. It returns false if Raft has stopped.
 func (t *Transport) handleRequest(from *inbound, rpc raft.RPC) (raft.RPCResponse, bool) {
 	if rejection, err := t.config.validateRequest(from, rpc); err != nil {
 		return raft.RPCResponse{Response: rejection, Error: err}, true
@@ -150,10 +150,7 @@ func (t *Transport) handleRequest(from *inbound, rpc raft.RPC) (raft.RPCResponse
 		return t.Dispatch(rpc)
 	}
 	if rpc.Reader != nil { // A slow or hung sender must not block Raft's main loop.
-		state, err := io.ReadAll(rpc.Reader)
-		if err != nil {
-			return raft.RPCResponse{}, false
-		}
+		state, _ := io.ReadAll(rpc.Reader) // Raft rejects a snapshot that is cut short.
 		rpc.Reader = bytes.NewReader(state)
 	}
 	t.turn <- struct{}{}

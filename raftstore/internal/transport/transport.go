@@ -109,7 +109,7 @@ func (t *Transport) resolveAddress(id raft.ServerID, fallback raft.ServerAddress
 func (t *Transport) AppendEntries(
 	id raft.ServerID, addr raft.ServerAddress, args *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse,
 ) error {
-	size := limitRequest(args)
+	size := limitRequest(id, args)
 	err := t.call(id, addr, rpcAppendEntries, args, resp, size)
 	if err == nil && resp.Success {
 		match := args.PrevLogEntry + uint64(len(args.Entries))

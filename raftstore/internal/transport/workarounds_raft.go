@@ -1,6 +1,7 @@
 package transport
 
 import (
+	"slices"
 	"time"
 
 	"github.com/hashicorp/raft"
@@ -31,17 +32,18 @@ const heartbeatPatience = 50 * time.Millisecond
 // is resent in full, so small requests lose less progress on a slow network.
 const maxAppendBytes = 512 << 10
 
-// limitRequest truncates the entries of a request to maxAppendBytes, and returns their size in bytes. It always keeps
-// the first entry. After a successful response, Raft continues after the last entry that remains in the request.
+// limitRequest truncates the entries of a request to maxAppendBytes, or to a single larger one, and returns their size
+// in bytes. It also withholds the receiver's pending demotion. After a successful response, Raft continues after the
+// last entry that remains in the request.
 //
-// It also lowers the commit index to that entry, because the receiver compares no later one with the leader's. Raft
+// It lowers the commit index to that entry, because the receiver compares no later one with the leader's. Raft
 // would commit up to the end of the receiver's log, where a former leader's entries may remain.
 //
 // Upstream: Config.MaxAppendEntries limits the number of entries, not their size. Remove this when Config has a limit
 // in bytes, and appendEntries in raft.go commits nothing beyond the request.
-func limitRequest(args *raft.AppendEntriesRequest) (size int) {
+func limitRequest(to raft.ServerID, args *raft.AppendEntriesRequest) (size int) {
 	for i, e := range args.Entries {
-		if size+len(e.Data) > maxAppendBytes && i > 0 {
+		if (size+len(e.Data) > maxAppendBytes && i > 0) || isPendingDemotion(to, e, args) {
 			args.Entries = args.Entries[:i]
 			break
 		}
@@ -49,6 +51,18 @@ func limitRequest(args *raft.AppendEntriesRequest) (size int) {
 	}
 	args.LeaderCommitIndex = min(args.LeaderCommitIndex, args.PrevLogEntry+uint64(len(args.Entries)))
 	return size
+}
+
+// isPendingDemotion reports whether e takes the vote of a server, and the request's leader has yet to commit it. The
+// server must not get such an entry. The feed sends it once it is committed.
+//
+// Suppose that A, B, C and D vote, and that the leader A fails when only D has stored its own demotion. B and C need
+// the vote of D, which refuses them, because it has the longest log. And D would never campaign.
+//
+// Upstream: runFollower in raft.go. Remove this when such a server campaigns, as in section 4.2.2 of the Raft thesis.
+func isPendingDemotion(id raft.ServerID, e *raft.Log, args *raft.AppendEntriesRequest) bool {
+	return e.Type == raft.LogConfiguration && e.Term == args.Term && e.Index > args.LeaderCommitIndex &&
+		!slices.ContainsFunc(raft.DecodeConfiguration(e.Data).Servers, func(s raft.Server) bool { return s.ID == id })
 }
 
 // Retrying is the transport that Raft uses. It retries AppendEntries to an unreachable server until

@@ -28,10 +28,33 @@ func TestLimitRequest_LimitsTheSizeAndTheCommitIndex(t *testing.T) {
 		for i, n := range tc.sizes {
 			args.Entries = append(args.Entries, &raft.Log{Index: uint64(i + 5), Data: make([]byte, n)})
 		}
-		limitRequest(args)
+		limitRequest("u-1", args)
 		if len(args.Entries) != tc.wantEntries || args.LeaderCommitIndex != tc.wantCommit {
 			t.Errorf("sizes %v: got %d entries and commit index %d, want %d and %d",
 				tc.sizes, len(args.Entries), args.LeaderCommitIndex, tc.wantEntries, tc.wantCommit)
+		}
+	}
+}
+
+func TestLimitRequest_WithholdsOnlyAPendingDemotion(t *testing.T) {
+	t.Parallel()
+	for name, tt := range map[string]struct {
+		to           raft.ServerID // validConfiguration lists only u-2.
+		term, commit uint64
+		wantEntries  int
+	}{
+		"a remaining voter":   {"u-2", 9, 4, 3},
+		"the demoted voter":   {"u-1", 9, 4, 1},
+		"after the commit":    {"u-1", 9, 6, 3},
+		"from a later leader": {"u-1", 10, 4, 3}, // It sends entries only if a later one promotes the voter again.
+	} {
+		args := &raft.AppendEntriesRequest{Term: tt.term, PrevLogEntry: 4, LeaderCommitIndex: tt.commit}
+		for i, kind := range []raft.LogType{raft.LogCommand, raft.LogConfiguration, raft.LogCommand} {
+			args.Entries = append(args.Entries,
+				&raft.Log{Index: uint64(i + 5), Term: 9, Type: kind, Data: validConfiguration})
+		}
+		if limitRequest(tt.to, args); len(args.Entries) != tt.wantEntries {
+			t.Errorf("%s: got %d entries, want %d", name, len(args.Entries), tt.wantEntries)
 		}
 	}
 }
