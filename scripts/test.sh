@@ -10,9 +10,9 @@ cd "$(dirname "$0")/.."
 
 quick="vet components features"
 ci="lint system race crashes+redis alerts" # crashes and redis mostly wait
-long="full matrix matrix-short-lease sequences mutations histories store-histories engine-histories race-system
-	race-tables race-rest portable peers gin sqlite postgres cross install release-check faults upgrade soak monitoring
-	attack page browser"
+long="full matrix matrix-short-lease sequences mutations raft-histories histories store-histories engine-histories
+	race-system race-tables race-rest portable peers gin sqlite postgres cross install release-check faults upgrade soak
+	monitoring attack page browser"
 
 # The directory of a test decides its tier. Most tests in these directories run whole clusters or compile programs,
 # like those of the other modules. All other directories of the library are in the quick tier.
@@ -174,6 +174,10 @@ step_sequences() { ## random sequences of the matrix's events, with both leases 
 
 step_mutations() { ## put known defects back, and check that CI's cells of the matrix find each
 	run_tests -count=1 -timeout 90m -v -run TestMutations $matrix -args -mutate
+}
+
+step_raft-histories() { ## random faults in Raft's messages, disks and voters (SEEDS=2000)
+	run_tests -count=1 -timeout 90m -run TestRaftHistories ./raftstore -args -seeds "${SEEDS:-2000}"
 }
 
 step_histories() { ## random faults in clusters with hooks (SEEDS=1000)

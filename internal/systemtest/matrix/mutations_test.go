@@ -7,6 +7,8 @@ import (
 	"os/exec"
 	"path/filepath"
 	"regexp"
+	"slices"
+	"strconv"
 	"strings"
 	"testing"
 )
@@ -21,6 +23,8 @@ type mutation struct {
 	cell, symptom string
 	// test takes the place of cell for a defect that needs exact timing. It has the form "directory.TestName".
 	test string
+	// seeds is how many seeds a seeded test gets in each run. With 0, it has its default.
+	seeds int
 }
 
 // edit replaces the only occurrence of correct in a file of the module.
@@ -523,7 +527,7 @@ var mutations = []mutation{
 func TestMutations(t *testing.T) {
 	// A cell chooses its victims from the placement and the Raft leader, which differ between runs.
 	const runs = "-count=5"
-	for _, m := range mutations {
+	for _, m := range slices.Concat(mutations, raftMutations) {
 		t.Run(m.defect, func(t *testing.T) {
 			overlay := writeOverlay(t, m.edits)
 			if !*mutateFlag {
@@ -533,8 +537,11 @@ func TestMutations(t *testing.T) {
 			if directory, test, ok := strings.Cut(m.test, "."); ok {
 				name, pattern, dir = test, "^"+test+"$", "../../../"+directory
 			}
-			output, err := exec.CommandContext(t.Context(), "go", "test", "-overlay", overlay, "-vet=off", "-failfast",
-				"-short", runs, "-run", pattern, dir).CombinedOutput()
+			args := []string{"test", "-overlay", overlay, "-vet=off", "-failfast", "-short", runs, "-run", pattern, dir}
+			if m.seeds > 0 {
+				args = append(args, "-args", "-seeds", strconv.Itoa(m.seeds))
+			}
+			output, err := exec.CommandContext(t.Context(), "go", args...).CombinedOutput()
 			line := regexp.MustCompile(`.*` + m.symptom + `.*`).Find(output)
 			if err == nil || line == nil {
 				t.Fatalf("%s has not failed with %q:\n%s", name, m.symptom, output)
