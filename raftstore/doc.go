@@ -47,11 +47,15 @@
 //
 // # Guarantees
 //
+// A term has one leader, and a committed entry never changes. Only Raft's main loop changes the term and the role. The
+// files workarounds_raft*.go, here and in [transport] and [disk], correct hashicorp/raft where it departs from the Raft
+// paper. TestRaftHistories runs them together under random faults.
+//
 // A node either has every vote and every uncommitted entry that it ever acknowledged, or refuses to start. A non-voter
 // may lose the committed entries of its last 500 ms in a crash, and receives them again.
 //
 // A storage error stops the node, but never panics the process that embeds it. A leader whose log write stalls
-// stops sending requests, so that the other voters elect a new leader.
+// stops sending requests, so that the other voters elect a new leader. One follower's stall causes no election.
 //
 // Every Raft connection starts with the UUID of the server that it is meant for. A node that restarts with a
 // wiped disk at its old address therefore cannot respond or vote under its previous identity.
