@@ -252,6 +252,37 @@ func newDivergedCluster(t *testing.T, uncommitted int) (c *cluster, newest, lagg
 	return c, newest, laggard, last
 }
 
+// A former leader keeps its uncommitted entries after a snapshot until the next entry arrives.
+func TestRecover_IgnoresTheEntriesThatASnapshotHasOutdated(t *testing.T) {
+	inBubble(t, func(t *testing.T) {
+		c := newCluster(t, 3, tuning{snapshotThreshold: 1 << 20, snapshotInterval: time.Hour, trailingLogs: 1})
+		former := c.isolateWithUncommitted(25)
+		former.crash()
+		for i := range 10 {
+			c.mustCommitName(fmt.Sprint("committed ", i))
+		}
+		leader := c.leader().store
+		if err := leader.raft.Snapshot().Error(); err != nil {
+			t.Fatal(err)
+		}
+		former.addr = "elsewhere:9001" // Only the snapshot reaches it there.
+		former.start()
+		feed := &sender{store: leader, term: leader.Term(), to: Server{UUID: former.id.UUID(), Address: former.addr}}
+		if accepted, err := feed.sendSnapshot(t.Context()); !accepted || former.store.LastIndex() <= leader.LastIndex() {
+			t.Fatalf("the snapshot has ended with %v, and the node has %+v, so the test proves nothing",
+				err, former.store.Consensus())
+		}
+		c.close()
+
+		recoverDir(t, former.dir)
+		former.start()
+		c.waitUntil("the survivor leads", former.store.IsLeader)
+		if got := appliedName(former); got != "committed 9" {
+			t.Errorf("the survivor has %q, want the last committed name", got)
+		}
+	})
+}
+
 // A second recovery succeeds even if the node has not run since the first.
 func TestRecover_CanBeRepeated(t *testing.T) {
 	inBubble(t, func(t *testing.T) {

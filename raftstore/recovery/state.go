@@ -92,7 +92,7 @@ func (s *State) restoreSnapshot(snaps *disk.Snapshots) error {
 	return nil
 }
 
-// replay applies every entry after the snapshot.
+// replay applies the entries that continue the snapshot.
 func (s *State) replay(logs *disk.Log) error {
 	last, err := logs.LastIndex()
 	if err != nil {
@@ -107,6 +107,9 @@ func (s *State) replay(logs *disk.Log) error {
 		if err != nil {
 			return fmt.Errorf("raftstore: read entry %d of %s (last index %d): %w: %s",
 				index, logs.Path(), last, err, disk.KeepAdvice)
+		}
+		if entry.Term < s.LastTerm { // A former leader has not committed the rest, and the snapshot has outdated it.
+			return nil
 		}
 		switch entry.Type {
 		case raft.LogCommand:
