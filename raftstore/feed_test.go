@@ -222,6 +222,24 @@ func TestFeed_TakesOverADemotedVoter(t *testing.T) {
 	})
 }
 
+func TestFeed_DeliversADemotionThatCommitsAfterItsTimeout(t *testing.T) {
+	inBubble(t, func(t *testing.T) {
+		c := newCluster(t, 3, tuning{})
+		leader, slow, demoted := c.members[0].store, c.members[1].store, c.members[2].store
+		synctest.Wait()
+		stall, endStall := context.WithCancel(t.Context())
+		slow.StallWrites(stall.Done())
+		err := leader.changeVoters(t.Context(), VoterChange{Action: Demote, UUID: string(demoted.id)}, 0)
+		endStall()
+		if err == nil {
+			t.Fatal("the demotion has not timed out, so the test proves nothing")
+		}
+		if synctest.Wait(); demoted.IsVoter() {
+			t.Error("the node has not learned of its demotion")
+		}
+	})
+}
+
 func TestFeed_SendsASnapshotAndThenEntries(t *testing.T) {
 	inBubble(t, func(t *testing.T) {
 		shortLog := tuning{snapshotThreshold: 1 << 20, snapshotInterval: time.Hour, trailingLogs: 1}

@@ -85,6 +85,7 @@ func (m *stateMachine) StoreConfiguration(index uint64, c raft.Configuration) {
 		size += len(s.ID) + len(s.Address)
 	}
 	m.compaction.add(size)
+	m.changed.Wake() // The feed must take over a demoted voter, however late the change has committed.
 }
 
 // Snapshot implements raft.FSM. Topologies are immutable, so it only captures the pointer.

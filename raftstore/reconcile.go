@@ -45,7 +45,6 @@ func (s *Store) ReconcileVoters(ctx context.Context, live func(uuid string) bool
 		}
 		s.log.Info("raft configuration changed",
 			"action", string(change.Action), "uuid", change.UUID, "address", change.Address)
-		s.fsm.changed.Wake()
 	}
 	return nil
 }

@@ -10,7 +10,7 @@ import (
 )
 
 // This file adjusts the requests of peers where hashicorp/raft, as of v1.7.3, would handle them differently from the
-// Raft paper. It never changes a term or a role.
+// Raft paper.
 
 // intercept implements transport.Interceptor.
 func (s *Store) intercept(ctx context.Context, rpc raft.RPC) *raft.RPCResponse {

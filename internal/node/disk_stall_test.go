@@ -39,6 +39,15 @@ func TestDiskStall_OnFollowersSparesTheOtherNodes(t *testing.T) {
 	}
 }
 
+func TestDiskStall_BrieflyOnAllVotersCausesNoElection(t *testing.T) {
+	run(t, func(t *testing.T, c *cluster) {
+		nodes := formWithLeaderFirst(t, c, 3)
+		if got := stallDisks(t, nodes, nodes, 1500*time.Millisecond); got.elections != 0 {
+			t.Errorf("got %d elections, want none", got.elections)
+		}
+	})
+}
+
 func TestDiskStall_OnTheLeaderReplacesIt(t *testing.T) {
 	run(t, func(t *testing.T, c *cluster) {
 		nodes := formWithLeaderFirst(t, c, 3)

@@ -162,7 +162,8 @@ func (s *snapshotSink) Close() error {
 	}
 	// The leader's snapshot can overtake this node's own. Raft would take the one that ends last for the newer one.
 	if !s.store.advance(s.end) {
-		return errors.New("raftstore: a newer snapshot has been stored meanwhile")
+		return errors.New("raftstore: this node has a newer snapshot: " +
+			"if that repeats, see step 6 of docs/problems.md#recover-a-lost-quorum")
 	}
 	if err := s.store.log.SetUint64(keySnapshot, s.end.Index); err != nil { // lets OpenSnapshots detect a lost snapshot
 		return err

@@ -14,7 +14,7 @@ import (
 	"github.com/skshohagmiah/clusterkit/internal/util/wakeup"
 )
 
-// Config configures a Transport. The callbacks are optional, and all other fields are required.
+// Config configures a Transport. The last four callbacks are optional, and all other fields are required.
 type Config struct {
 	// Identity identifies this server. Its cluster ID is empty until it is known.
 	Identity interface {
