@@ -26,7 +26,7 @@ type stateMachine struct {
 
 	topology    atomic.Pointer[topology.Topology]
 	configIndex atomic.Uint64     // index of the newest configuration since the last Restore
-	changed     wakeup.Set        // signaled when the topology or the leader changes
+	changed     wakeup.Set        // signaled when the topology, the voters or the leader change
 	compaction  compactionTrigger // bytes applied since the newest snapshot
 }
 

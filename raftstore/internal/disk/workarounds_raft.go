@@ -38,7 +38,8 @@ func (l *Log) writeVote(candidate []byte) error {
 // them to others as committed. Keeping them could also leave a gap in the log.
 //
 // Later entries stay, because Raft caches the last index, and must find that entry. They conflict with those of any
-// leader, so Raft replaces them with the first entry that it receives. Until then, the node can win no election.
+// leader, so Raft replaces them with the first entry that it receives. Until then, the node can win no election,
+// even after a transfer to it.
 //
 // Upstream: https://github.com/hashicorp/raft/issues/697. Remove this when installSnapshot discards such a log.
 func (s *Snapshots) discardReplacedEntries(end Position) error {
