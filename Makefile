@@ -1,4 +1,4 @@
-# Every target does its own set-up. A machine needs only Go 1.26, make and bash.
+# Every target does its own set-up. A machine needs only Go 1.27, make and bash.
 .DEFAULT_GOAL := help
 
 # All targets share one build cache. Only the race detector and dragonboat need cgo.

@@ -11,7 +11,7 @@ import (
 // This file checks that invariant against bbolt's file format. The checks rely on Go's bounds checks,
 // so callers run verifyPages inside catchPanic.
 //
-// Upstream: Open in db.go, as of v1.5.0. Remove this check when Open can verify the whole file.
+// Upstream: Open in db.go, as of v1.5.1. Remove this check when Open can verify the whole file.
 
 // A bbolt page starts with a header: the page ID, flags, an element count and the number of overflow pages.
 // Pages 0 and 1 are meta pages, which describe the last two transactions. One page holds the free list.
