@@ -17,6 +17,7 @@ import (
 	"strings"
 	"sync"
 	"sync/atomic"
+	"uuid"
 
 	"github.com/skshohagmiah/clusterkit/internal/topology"
 	"github.com/skshohagmiah/clusterkit/internal/util/fsutil"
@@ -139,7 +140,7 @@ func (i *Identity) loadOrCreate(nodeID string) error {
 				"restore %s, or wipe the whole DataDir to join as a new node",
 				i.dir, found, IdentityFile, IdentityFile)
 		}
-		i.record.Store(&identityRecord{Format: identityFormat, UUID: newUUID(), NodeID: nodeID})
+		i.record.Store(&identityRecord{Format: identityFormat, UUID: uuid.NewV4().String(), NodeID: nodeID})
 	case err != nil:
 		return err
 	}
@@ -357,15 +358,6 @@ func (i *Identity) Close() error {
 		return fmt.Errorf("raftstore: unlock DataDir %s: %w", i.dir, err)
 	}
 	return nil
-}
-
-// newUUID returns a random (version 4) UUID.
-func newUUID() string {
-	var b [16]byte
-	rand.Read(b[:])         // crypto/rand.Read never fails
-	b[6] = b[6]&0x0f | 0x40 // version 4
-	b[8] = b[8]&0x3f | 0x80 // the RFC 9562 variant
-	return fmt.Sprintf("%x-%x-%x-%x-%x", b[:4], b[4:6], b[6:8], b[8:10], b[10:])
 }
 
 // LeaveMarkerFile marks the DataDir of a node that has permanently left its cluster.
