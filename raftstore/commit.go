@@ -133,7 +133,7 @@ func (s *Store) bootstrap(ctx context.Context, cmd fsm.Bootstrap) error {
 		addr := transport.ServerAddress(s.id, s.config.Address)
 		servers := []raft.Server{{Suffrage: raft.Voter, ID: s.id, Address: addr}}
 		err := s.runCall(ctx, func() error {
-			return s.raft.BootstrapCluster(raft.Configuration{Servers: servers}).Error()
+			return s.awaitFuture(s.raft.BootstrapCluster(raft.Configuration{Servers: servers}))
 		})
 		if err != nil {
 			return err

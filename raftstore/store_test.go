@@ -8,9 +8,11 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/skshohagmiah/clusterkit/internal/testutil/bubble"
 	"github.com/skshohagmiah/clusterkit/internal/topology"
 	"github.com/skshohagmiah/clusterkit/internal/util/wakeup"
 	"github.com/skshohagmiah/clusterkit/raftstore/fsm"
+	"github.com/skshohagmiah/clusterkit/raftstore/internal/disk"
 )
 
 func TestBootstrap_SingleNodeLeadsImmediately(t *testing.T) {
@@ -49,6 +51,36 @@ func TestBootstrap_SingleNodeLeadsImmediately(t *testing.T) {
 				m.store.Topology().Bootstrapped(), m.id.Incarnation(), firstIncarnation)
 		}
 	})
+}
+
+// The node may crash before any write of its bootstrap. It must then close promptly, and succeed after a restart.
+func TestBootstrap_CompletesAfterACrashAtAnyWrite(t *testing.T) {
+	for write, hasCrashed := int64(1), true; hasCrashed; write++ {
+		bubble.Test(t, func(t *testing.T) {
+			ctx, crash := context.WithCancel(t.Context())
+			defer crash()
+			fragile := &fragileDisk{ctx: ctx, crash: crash, latency: func() time.Duration { return 0 }}
+			c := &cluster{t: t, net: newMemNet()}
+			m := c.add("node-1", tuning{wrap: func(inner disk.Backend) disk.Backend {
+				fragile.Backend = inner
+				return fragile
+			}})
+			defer c.close()
+			fragile.fatalWrite.Store(write)
+			if hasCrashed = m.store.Bootstrap(t.Context(), bootstrapCommand) != nil; !hasCrashed {
+				if write == 1 {
+					t.Error("the bootstrap has succeeded without a write")
+				}
+				return
+			}
+			m.crash()
+			m.tune = tuning{}
+			m.start()
+			if err := m.store.Bootstrap(t.Context(), bootstrapCommand); err != nil {
+				t.Errorf("after a crash before write %d: %v", write, err)
+			}
+		})
+	}
 }
 
 // waitFor polls a condition for up to two seconds, and reports whether it became true.

@@ -79,6 +79,11 @@ var raftMutations = []mutation{
 		symptom: "three of four voters have a leader",
 	},
 	{
+		defect: "the term of an interrupted bootstrap counts",
+		edits:  []edit{{raftDisk, "return term == 1 &&", "return false &&"}},
+		test:   "raftstore.TestBootstrap_CompletesAfterACrashAtAnyWrite", symptom: "already belongs to a cluster",
+	},
+	{
 		defect: "a lagging voter gets a second transfer",
 		edits:  []edit{{"raftstore/workarounds_raft.go", "!p.Offered ||", "true ||"}},
 		test:   "raftstore.TestTransferLeadership_TriesALaggingVoterOnce", symptom: "has blocked all commits",

@@ -33,6 +33,13 @@ func (l *Log) writeVote(candidate []byte) error {
 	return l.writeValue(keyVoteTerm, l.voteTerm)
 }
 
+// isInterruptedBootstrap reports whether the stored term is all that a bootstrap has written. Raft stores term 1, and
+// then the first entry. After a crash in between, it would have no voters, and yet refuse another bootstrap. The node
+// may forget that term, because the first election is that of term 2.
+//
+// Upstream: BootstrapCluster in api.go. Remove this when it makes one write.
+func (l *Log) isInterruptedBootstrap(term uint64) bool { return term == 1 && l.tail.Load() == 0 }
+
 // discardReplacedEntries deletes the entries up to the end of a snapshot, unless the log has the snapshot's last entry.
 // Only that proves them to be the committed ones (section 7 of the Raft paper). Raft would keep them, and later send
 // them to others as committed. Keeping them could also leave a gap in the log.
