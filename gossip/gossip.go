@@ -124,7 +124,7 @@ type Gossip struct {
 // New opens the gossip sockets and starts responding to probes. It joins no other node until Run. The
 // caller must call Run or Close.
 func New(c Config) (*Gossip, error) {
-	t, err := newTransport(c.Network, c.Self.GossipAddr, c.Logger)
+	t, err := newTransport(c.Network, c.Self.GossipAddr, c.ClusterID, c.Logger)
 	if err != nil {
 		return nil, err
 	}

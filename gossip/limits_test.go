@@ -43,7 +43,7 @@ func TestJoin_RejectsOtherCluster(t *testing.T) {
 func TestLimitStreams_BoundsTotalMemory(t *testing.T) {
 	t.Parallel()
 	inner := new(nextConn)
-	l := limitStreams(inner, slog.New(slog.DiscardHandler))
+	l := limitStreams(inner, 0, slog.New(slog.DiscardHandler))
 	receive := func(c net.Conn, bytes int64) {
 		inner.conn = c
 		limited, err := l.Accept()
@@ -92,12 +92,15 @@ type endlessConn struct {
 
 func (c *endlessConn) RemoteAddr() net.Addr               { return addrOf(c.addr) }
 func (c *endlessConn) LocalAddr() net.Addr                { return addrOf("") }
-func (c *endlessConn) Read(p []byte) (int, error)         { return len(p), nil }
+func (c *endlessConn) Read(p []byte) (int, error)         { return copy(p, filler(len(p))), nil }
 func (c *endlessConn) Write(p []byte) (int, error)        { return len(p), nil }
 func (c *endlessConn) Close() error                       { c.closed = true; return nil }
 func (c *endlessConn) SetDeadline(time.Time) error        { return nil }
 func (c *endlessConn) SetReadDeadline(time.Time) error    { return nil }
 func (c *endlessConn) SetWriteDeadline(t time.Time) error { return nil }
+
+// filler returns n bytes that do not look like a padded message.
+func filler(n int) []byte { return bytes.Repeat([]byte{1}, n) }
 
 type addrOf string
 

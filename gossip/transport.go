@@ -37,6 +37,7 @@ const (
 // transport implements memberlist.Transport on a Network.
 type transport struct {
 	network    Network
+	labelBytes int // the size of the label that starts each packet and each inbound stream
 	packetConn net.PacketConn
 	listener   net.Listener
 	packetCh   chan *memberlist.Packet
@@ -49,25 +50,22 @@ type transport struct {
 // bindAttempts is how many ports to try for port 0. The port must be free for both TCP and UDP.
 const bindAttempts = 20
 
-// newTransport listens on addr.
-func newTransport(n Network, addr string, logger *slog.Logger) (*transport, error) {
+// newTransport listens on addr, for a memberlist with the given label.
+func newTransport(n Network, addr, label string, logger *slog.Logger) (*transport, error) {
 	host, port, err := net.SplitHostPort(addr)
 	if err != nil {
 		return nil, fmt.Errorf("gossip: GossipAddr %q: %w", addr, err)
 	}
-	tries := 1
-	if port == "0" {
-		tries = bindAttempts
-	}
 	for try := 1; ; try++ {
 		t, err := bindTransport(n, host, port)
 		if err == nil {
-			t.listener = limitStreams(t.listener, logger)
+			t.labelBytes = 2 + len(label) // A type and a length precede it.
+			t.listener = limitStreams(t.listener, t.labelBytes, logger)
 			t.wg.Go(t.readPackets)
 			t.wg.Go(t.acceptLoop)
 			return t, nil
 		}
-		if try == tries {
+		if port != "0" || try == bindAttempts {
 			return nil, fmt.Errorf("gossip: listen on GossipAddr %s: "+
 				"%w (is another process using it? choose another GossipAddr)", addr, err)
 		}
@@ -108,8 +106,8 @@ func (t *transport) readPackets() {
 			}
 			continue // for example, an ICMP error for an earlier packet
 		}
-		if n == 0 || n > maxPacket {
-			continue // not a memberlist packet
+		if n == 0 || n > maxPacket || isPadded(buf[:n], t.labelBytes) {
+			continue // No node has sent it.
 		}
 		select {
 		case t.packetCh <- &memberlist.Packet{Buf: append([]byte(nil), buf[:n]...), From: from, Timestamp: receivedAt}:
@@ -165,7 +163,11 @@ func (t *transport) StreamCh() <-chan net.Conn { return t.streamCh }
 func (t *transport) DialTimeout(addr string, timeout time.Duration) (net.Conn, error) {
 	ctx, cancel := context.WithTimeout(t.ctx, timeout)
 	defer cancel()
-	return t.network.DialContext(ctx, addr)
+	conn, err := t.network.DialContext(ctx, addr)
+	if err != nil {
+		return nil, err
+	}
+	return &limitedConn{Conn: conn}, nil
 }
 
 // Shutdown closes the sockets and waits for the readers.

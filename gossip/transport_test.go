@@ -18,7 +18,8 @@ import (
 // control, and shows that the ping is valid.
 func TestGossip_IgnoresUnencryptedPing(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
-		ping := []byte("\xf4\x02c1" + "\x00\x82\xa5SeqNo\x07\xa4Node\xa3a.1") // cluster label, then a ping message
+		// The cluster's label, and a compound message with one ping. A bare ping would look like a padded message.
+		ping := []byte("\xf4\x02c1" + "\x07\x01\x00\x12" + "\x00\x82\xa5SeqNo\x07\xa4Node\xa3a.1")
 		nodeWithKeys := func(keys ...[]byte) func(*simnet.Host) (io.Closer, error) {
 			return func(host *simnet.Host) (io.Closer, error) {
 				g, err := New(Config{
@@ -70,7 +71,7 @@ func (c closer) Close() error { return c() }
 
 // startUnencrypted starts a memberlist without encryption.
 func startUnencrypted(host *simnet.Host) (io.Closer, error) {
-	t, err := newTransport(host, "10.0.0.1:7946", slog.New(slog.DiscardHandler))
+	t, err := newTransport(host, "10.0.0.1:7946", "c1", slog.New(slog.DiscardHandler))
 	if err != nil {
 		return nil, err
 	}
@@ -87,7 +88,7 @@ func startUnencrypted(host *simnet.Host) (io.Closer, error) {
 func TestTransport_LimitsPacketSizeAndQueue(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		network := simnet.New(1)
-		tr, err := newTransport(network.Host("10.0.0.1"), "10.0.0.1:7946", slog.New(slog.DiscardHandler))
+		tr, err := newTransport(network.Host("10.0.0.1"), "10.0.0.1:7946", "c1", slog.New(slog.DiscardHandler))
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -101,7 +102,7 @@ func TestTransport_LimitsPacketSizeAndQueue(t *testing.T) {
 			{1, maxPacket + 1, 0}, {1, maxPacket, 1}, {packetQueueLen, 1, packetQueueLen},
 		} {
 			for range step.packets {
-				if _, err := sender.WriteTo(make([]byte, step.size), tr.packetConn.LocalAddr()); err != nil {
+				if _, err := sender.WriteTo(filler(step.size), tr.packetConn.LocalAddr()); err != nil {
 					t.Fatal(err)
 				}
 				time.Sleep(time.Second)
@@ -118,7 +119,7 @@ func TestTransport_LimitsStreamSize(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		network := simnet.New(1)
 		// The test reads from the transport in place of memberlist.
-		tr, err := newTransport(network.Host("10.0.0.1"), "10.0.0.1:7946", slog.New(slog.DiscardHandler))
+		tr, err := newTransport(network.Host("10.0.0.1"), "10.0.0.1:7946", "c1", slog.New(slog.DiscardHandler))
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -127,11 +128,11 @@ func TestTransport_LimitsStreamSize(t *testing.T) {
 			t.Fatal(err)
 		}
 		go func() {
-			_, _ = c.Write(make([]byte, maxStreamBytes+1))
+			_, _ = c.Write(filler(maxStreamBytes + 1))
 			_ = c.Close()
 		}()
 		s := <-tr.StreamCh()
-		if n, err := io.Copy(io.Discard, s); err == nil || n > maxStreamBytes {
+		if n, err := io.Copy(io.Discard, s); err == nil || n == 0 || n > maxStreamBytes {
 			t.Errorf("read %d bytes with error %v, want an error within the limit", n, err)
 		}
 		_ = s.Close()

@@ -13,7 +13,7 @@ import (
 	"github.com/skshohagmiah/clusterkit/internal/transport/netutil"
 )
 
-// This file holds workarounds for hashicorp/memberlist, as of v0.7.0. Each one names the upstream code
+// This file holds workarounds for hashicorp/memberlist, as of v0.6.0. Each one names the upstream code
 // and the change that would make it unnecessary.
 
 // These limits restrict the gossip port to the traffic that the members of a large cluster send.
@@ -29,31 +29,39 @@ const (
 	maxPacket = 4 << 10
 )
 
-var errStreamTooLarge = errors.New("gossip: the stream exceeds the size limit")
+var errStreamRefused = errors.New("gossip: the stream exceeds the size limit, or has a padded message")
 
 // limitStreams limits the number of incoming streams and the memory that they hold together.
-func limitStreams(l net.Listener, logger *slog.Logger) net.Listener {
+func limitStreams(l net.Listener, labelBytes int, logger *slog.Logger) net.Listener {
 	return netutil.WrapListener(connlimit.NewListener(l, "GossipAddr", maxStreams, logger), func(c net.Conn) net.Conn {
-		return &limitedConn{Conn: connlimit.Of(c)}
+		return &limitedConn{Conn: c, labelBytes: labelBytes}
 	})
 }
 
-// limitedConn is an inbound stream whose bytes count against the size limits.
+// limitedConn is a stream, which carries one message in each direction. An inbound one counts against the shared limit.
 type limitedConn struct {
-	*connlimit.Conn
-	received int
+	net.Conn
+	labelBytes int // the size of the label before the message; a response has none
+	received   int
 }
 
-// Read returns errStreamTooLarge once the stream exceeds maxStreamBytes.
+// Read returns errStreamRefused if the message is padded, or once the stream exceeds maxStreamBytes.
 func (c *limitedConn) Read(p []byte) (int, error) {
+	const typeAndLengthBytes = 5
 	n, err := c.Conn.Read(p)
-	c.Charge(n)
-	c.received += n
-	if c.received > maxStreamBytes {
-		return 0, errStreamTooLarge
+	connlimit.Of(c.Conn).Charge(n)
+	messageStart := c.labelBytes + typeAndLengthBytes - c.received
+	if c.received += n; c.received > maxStreamBytes || isPadded(p[:n], messageStart) {
+		return 0, errStreamRefused
 	}
 	return n, err
 }
+
+// isPadded reports whether an encrypted message starts at b[start], and has encryption version 0, which pads. No node
+// sends that version. The key does not authenticate it, and memberlist would trust the padding of any message.
+//
+// Upstream: decryptPayload in security.go. Remove this when it verifies the padding.
+func isPadded(b []byte, start int) bool { return start >= 0 && start < len(b) && b[start] == 0 }
 
 // debugLogger logs memberlist's messages at debug level. The member table reports the events that
 // matter.
