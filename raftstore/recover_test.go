@@ -268,7 +268,8 @@ func TestRecover_IgnoresTheEntriesThatASnapshotHasOutdated(t *testing.T) {
 		former.addr = "elsewhere:9001" // Only the snapshot reaches it there.
 		former.start()
 		feed := &sender{store: leader, term: leader.Term(), to: Server{UUID: former.id.UUID(), Address: former.addr}}
-		if accepted, err := feed.sendSnapshot(t.Context()); !accepted || former.store.LastIndex() <= leader.LastIndex() {
+		accepted, err := feed.sendSnapshot(t.Context())
+		if !accepted || former.store.LastIndex() <= leader.LastIndex() {
 			t.Fatalf("the snapshot has ended with %v, and the node has %+v, so the test proves nothing",
 				err, former.store.Consensus())
 		}

@@ -27,7 +27,7 @@ func (b *Builder) pack(key []byte, start int) {
 	if len(changes) < minPackedBytes {
 		return
 	}
-	b.packed = s2.Encode(b.packed[:cap(b.packed)], changes)
+	b.packed = s2.Encode(b.packed[:cap(b.packed)], changes) //nolint:staticcheck // the log stores S2
 	if len(b.packed) <= len(changes)/2 {
 		b.data = wire.AppendBytes(append(b.data[:start], byte(ChangePacked)), key)
 		b.data = wire.AppendBytes(b.data, b.packed)

@@ -27,7 +27,7 @@ func compressPacket(packet []byte) []byte {
 	}
 	compressed := make([]byte, 1+s2.MaxEncodedLen(len(packet)))
 	compressed[0] = compressedMark
-	size := 1 + len(s2.EncodeBetter(compressed[1:], packet))
+	size := 1 + len(s2.EncodeBetter(compressed[1:], packet)) //nolint:staticcheck // peers read only S2
 	if size >= len(packet) {
 		return packet
 	}

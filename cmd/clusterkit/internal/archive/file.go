@@ -132,8 +132,8 @@ var (
 )
 
 func appendFrame(b []byte, r record) []byte {
-	encoded, _ := recordEncoding.Marshal(r) // The type always has a CBOR form.
-	compressed := s2.EncodeBetter(nil, encoded)
+	encoded, _ := recordEncoding.Marshal(r)                       // The type always has a CBOR form.
+	compressed := s2.EncodeBetter(nil, encoded)                   //nolint:staticcheck // archives store S2
 	b = binary.BigEndian.AppendUint32(b, uint32(len(compressed))) //#nosec G115 -- see maxRecordBytes
 	b = binary.BigEndian.AppendUint32(b, crc32.Checksum(compressed, castagnoli))
 	return append(b, compressed...)
