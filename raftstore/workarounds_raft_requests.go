@@ -41,9 +41,13 @@ func (s *Store) intercept(ctx context.Context, rpc raft.RPC) *raft.RPCResponse {
 // log, so it would reject this request and every earlier one, and the node would never catch up. It would also store a
 // late request's entries behind the snapshot, and return to the voters in them.
 //
+// It also lowers the commit index to the end of the request, which a leader of the last release does not. Raft would
+// otherwise commit that entry 101.
+//
 // Upstream: appendEntries in raft.go; findings/raft-entry-after-snapshot.sh shows the rejection. Remove this when it
 // compares a request with the snapshot.
 func trimToSnapshot(req *raft.AppendEntriesRequest, snapshot disk.Position) {
+	req.LeaderCommitIndex = min(req.LeaderCommitIndex, req.PrevLogEntry+uint64(len(req.Entries)))
 	previous, entries := disk.Position{Index: req.PrevLogEntry, Term: req.PrevLogTerm}, req.Entries
 	for len(entries) > 0 && entries[0].Index <= snapshot.Index {
 		previous, entries = disk.Position{Index: entries[0].Index, Term: entries[0].Term}, entries[1:]

@@ -64,6 +64,66 @@ func TestSnapshot_ReplacesTheUncommittedEntriesOfAFormerLeader(t *testing.T) {
 	})
 }
 
+// A leader of the last release may send a commit index beyond the end of its request.
+func TestAppendEntries_CommitsNothingBeyondTheRequest(t *testing.T) {
+	inBubble(t, func(t *testing.T) {
+		c := newCluster(t, 3, tuning{snapshotThreshold: 1 << 20, snapshotInterval: time.Hour, trailingLogs: 1})
+		former := c.isolateWithUncommitted(25)
+		former.crash()
+		for i := range 10 {
+			c.mustCommitName(fmt.Sprint(i))
+		}
+		leader := c.leader().store
+		if err := leader.raft.Snapshot().Error(); err != nil {
+			t.Fatal(err)
+		}
+		end := leader.snapshots.Newest()
+		former.addr = "elsewhere:9001" // Only the snapshot reaches it there.
+		former.start()
+		feed := &sender{store: leader, term: leader.Term(), to: Server{UUID: former.id.UUID(), Address: former.addr}}
+		if accepted, err := feed.sendSnapshot(t.Context()); !accepted || former.store.LastIndex() <= end.Index {
+			t.Fatalf("the snapshot has ended with %v, and the node has %+v, so the test proves nothing",
+				err, former.store.Consensus())
+		}
+
+		c.mustCommitName("after the snapshot")
+		rpc := raft.RPC{Command: &raft.AppendEntriesRequest{
+			RPCHeader: leader.rpcHeader(), Term: leader.Term(),
+			PrevLogEntry: end.Index, PrevLogTerm: end.Term, LeaderCommitIndex: leader.raft.CommitIndex(),
+		}}
+		former.store.intercept(t.Context(), rpc)
+		resp, ok := former.store.transport.Dispatch(rpc)
+		if !ok || !resp.Response.(*raft.AppendEntriesResponse).Success {
+			t.Fatalf("the request is rejected: %+v", resp)
+		}
+		synctest.Wait()
+		if got := appliedName(former); got != "9" {
+			t.Errorf("the former leader has applied %q, want the snapshot's last entry", got)
+		}
+	})
+}
+
+// A snapshot could otherwise take back the entries that the node has applied after it.
+func TestSnapshot_IsSkippedIfTheLogHasItsLastEntry(t *testing.T) {
+	inBubble(t, func(t *testing.T) {
+		c := newCluster(t, 3, tuning{})
+		c.mustCommitName("applied")
+		store := c.leader().store
+		last := store.lastEntry()
+		for end, wantSkipped := range map[disk.Position]bool{
+			last:                                     true,
+			{Index: last.Index, Term: last.Term + 1}: false,
+			{Index: last.Index + 1, Term: last.Term}: false,
+		} {
+			req := &raft.InstallSnapshotRequest{Term: end.Term, LastLogIndex: end.Index, LastLogTerm: end.Term}
+			if resp := store.intercept(t.Context(), raft.RPC{Command: req}); (resp != nil) != wantSkipped {
+				t.Errorf("a log ends at %+v, and a snapshot at %+v: got %+v, want it skipped: %t",
+					last, end, resp, wantSkipped)
+			}
+		}
+	})
+}
+
 func TestTrimToSnapshot(t *testing.T) {
 	t.Parallel()
 	snapshot := disk.Position{Index: 10, Term: 2}

@@ -84,6 +84,11 @@ var raftMutations = []mutation{
 		test:   "raftstore.TestBootstrap_CompletesAfterACrashAtAnyWrite", symptom: "already belongs to a cluster",
 	},
 	{
+		defect: "a follower trusts a commit index beyond the request",
+		edits:  []edit{{raftRequests, "req.LeaderCommitIndex = min(", "_ = min("}},
+		test:   "raftstore.TestAppendEntries_CommitsNothingBeyondTheRequest", symptom: "never committed",
+	},
+	{
 		defect: "a lagging voter gets a second transfer",
 		edits:  []edit{{"raftstore/workarounds_raft.go", "!p.Offered ||", "true ||"}},
 		test:   "raftstore.TestTransferLeadership_TriesALaggingVoterOnce", symptom: "has blocked all commits",

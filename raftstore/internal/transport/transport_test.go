@@ -6,6 +6,8 @@ import (
 	"errors"
 	"io"
 	"net"
+	"sync"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -66,6 +68,47 @@ func newLoopback(t *testing.T) (*Transport, Streams) {
 		trans.Wait()
 	})
 	return trans, streams
+}
+
+func TestInterceptor_SeesARequestOnlyAfterRaftHasHandledThePreviousOne(t *testing.T) {
+	t.Parallel()
+	bubble.Test(t, func(t *testing.T) {
+		trans, _ := newLoopback(t)
+		var seen atomic.Int64
+		trans.Intercept(func(context.Context, raft.RPC) *raft.RPCResponse {
+			seen.Add(1)
+			return nil
+		})
+		const requests = 3
+		var senders sync.WaitGroup
+		for range requests {
+			senders.Go(func() {
+				req := &raft.AppendEntriesRequest{RPCHeader: testHeader, Term: loopbackTerm, PrevLogEntry: 7}
+				if err := trans.AppendEntries("u-1", "a:1", req, new(raft.AppendEntriesResponse)); err != nil {
+					t.Error(err)
+				}
+			})
+		}
+		for handled := range int64(requests) {
+			rpc := <-trans.Consumer()
+			synctest.Wait()
+			if got := seen.Load(); got != handled+1 {
+				t.Errorf("the Interceptor has seen %d requests, but Raft has handled only %d", got, handled)
+			}
+			rpc.Respond(new(raft.AppendEntriesResponse), nil)
+		}
+		senders.Wait()
+	})
+}
+
+// Raft compares a candidate's address, to which a vote request adds the ID, with the plain one of the leader.
+func TestDecodePeer_RemovesTheID(t *testing.T) {
+	t.Parallel()
+	for _, addr := range []raft.ServerAddress{"a:1", ServerAddress("u-2", "a:1")} {
+		if got := new(Transport).DecodePeer([]byte(addr)); got != "a:1" {
+			t.Errorf("DecodePeer(%q) = %q, want a:1", addr, got)
+		}
+	}
 }
 
 // A pooled connection closes after idleTimeout, and the next request transparently opens a new one.
