@@ -9,6 +9,7 @@ import (
 	"net/http"
 	"net/http/httptest"
 	"net/http/httptrace"
+	"slices"
 	"strings"
 	"sync/atomic"
 	"testing"
@@ -123,6 +124,9 @@ func TestRoute_UnusualRequestIsNoFailureOfTheOwner(t *testing.T) {
 		"large form": {func(r *http.Request) {
 			r.PostForm = map[string][]string{"text": {strings.Repeat("a", 9<<20)}}
 		}, 200, fmt.Sprint(9 << 20)},
+		"as many headers as a server accepts": {func(r *http.Request) {
+			r.Header["User"] = slices.Repeat([]string{"ann"}, http.DefaultMaxHeaderValueCount)
+		}, 200, "ann"},
 		"invalid trailer": {func(r *http.Request) { r.Trailer = http.Header{"a b": nil} }, 400, "trailer"},
 	}
 	bubble.Test(t, func(t *testing.T) {

@@ -4,6 +4,7 @@ import (
 	"context"
 	"log/slog"
 	"maps"
+	"math"
 	"net"
 	"net/http"
 	"slices"
@@ -60,6 +61,8 @@ func NewRouter(c Config) *Router {
 		ErrorLog:       slog.NewLogLogger(c.Logger.Handler(), slog.LevelWarn),
 		Protocols:      new(http.Protocols),
 		HTTP2:          serverHTTP2Config(),
+		// The entry node has applied the program's limit, and middleware and the envelope have added to the headers.
+		MaxHeaderValueCount: math.MaxInt,
 	}
 	r.server.Protocols.SetHTTP1(true)
 	r.server.Protocols.SetUnencryptedHTTP2(true) // The cluster port provides TLS.
