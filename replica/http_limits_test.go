@@ -158,7 +158,7 @@ func checkHTTPTTLs(t *testing.T, shop webShop) {
 
 func checkHTTPEntries(t *testing.T, shop webShop) {
 	expectTxnError(t, "Set", shop.orders.Set(t.Context(), "binary", "\xff"), nil)
-	shop.expect(t, 200, `"value":"\ufffd","value_base64":"/w=="`, "GET /orders/binary?entry=true", "")
+	shop.expect(t, 200, `"value":"`+"\ufffd"+`","value_base64":"/w=="`, "GET /orders/binary?entry=true", "")
 	shop.expect(t, 412, "condition_failed", "GET /orders/binary", "", `If-Match: "1"`)
 	shop.expect(t, 204, "", "PUT /files/a%2F%2Fb%2F..%2Fc", `""`)
 	shop.expect(t, 200, `"key":"a//b/../c","value":""`, "GET /files/", "")

@@ -106,15 +106,15 @@ var stages = []struct {
 	},
 	{
 		name: "HTTP/1 header with many lines", ports: httpPorts,
-		bound: "each line counts as 32 more bytes; the API allows 16 KiB",
-		enter: sending("GET / HTTP/1.1\r\n" + manyLines), charge: 4 * (3000*32 - 8<<10),
+		bound: "each line counts as 32 more bytes; the API allows 500 lines and 16 KiB",
+		enter: sending("GET / HTTP/1.1\r\n" + manyLines), charge: manyLinesCharge,
 	},
 	{
 		name: "HTTP/1 header with many lines in TLS", ports: append([]port{mountPort}, httpPorts...), bound: "the same",
 		enter: func(conn net.Conn) error {
 			return sending("GET / HTTP/1.1\r\n" + manyLines)(secure(conn))
 		},
-		charge: 4 * (3000*32 - 8<<10),
+		charge: manyLinesCharge,
 	},
 	{
 		name: "request in the program's handler", ports: []port{programPort, mountPort},
@@ -128,7 +128,7 @@ var stages = []struct {
 			header := "PUT /upload HTTP/1.1\r\nHost: localhost\r\nContent-Length: 1\r\n" + manyLines + "\r\n"
 			return sending(header)(secure(conn))
 		},
-		charge: 4 * (3000*32 - 8<<10),
+		charge: manyLinesCharge,
 	},
 	{
 		name: "HTTP/2", ports: []port{programPort},
@@ -202,7 +202,7 @@ func TestServe_DoesNotChargeTheRequestsInAHandler(t *testing.T) {
 		t.Run(p.name, func(t *testing.T) {
 			bubble.Test(t, func(t *testing.T) {
 				c := newExposedCluster(t, 2)
-				count := p.budget()/(4*(3000*32-8<<10)) + 5 // They would not fit if their headers stayed charged.
+				count := p.budget()/manyLinesCharge + 5 // They would not fit if their headers stayed charged.
 				conns := c.flood(p, count, func(conn net.Conn) error {
 					defer synctest.Wait()
 					header := "POST /upload HTTP/1.1\r\nHost: localhost\r\nContent-Length: 1\r\n" + manyLines + "\r\n"
@@ -429,8 +429,10 @@ func (c *clientTLS) Write(b []byte) (int, error) {
 	return c.Conn.Write(b)
 }
 
-// manyLines are 3,000 lines of a header, which have 15,000 bytes.
-var manyLines = strings.Repeat("a:b\r\n", 3000)
+// manyLines are 490 lines of a header, with 30 bytes each. By default, net/http refuses more than 500.
+var manyLines = strings.Repeat("a:"+strings.Repeat("b", 26)+"\r\n", 490)
+
+const manyLinesCharge = 4 * (490*(30+32) - 8<<10)
 
 func sending(text string) func(net.Conn) error {
 	return func(conn net.Conn) error {
