@@ -1,9 +1,12 @@
 package gossip
 
 import (
+	"errors"
+	"io"
 	"log/slog"
 	"net"
 	"testing"
+	"testing/iotest"
 	"time"
 
 	"github.com/hashicorp/memberlist"
@@ -44,6 +47,23 @@ func TestGossip_RefusesPaddedMessages(t *testing.T) {
 				})
 			}
 		})
+	}
+}
+
+func TestLimitedConn_FindsTheVersionInAnyRead(t *testing.T) {
+	t.Parallel()
+	const label, typeAndLength = "\xf4\x02c1", "\x0a\x00\x00\x00\x02"
+	for message, wantErr := range map[string]error{"\x00\x01": errStreamRefused, "\x01\x00": nil} {
+		sender, receiver := net.Pipe()
+		go func() {
+			_, _ = io.WriteString(sender, label+typeAndLength+message) // It fails if the receiver refuses the rest.
+			_ = sender.Close()
+		}()
+		_, err := io.ReadAll(iotest.OneByteReader(&limitedConn{Conn: receiver, labelBytes: len(label)}))
+		if !errors.Is(err, wantErr) {
+			t.Errorf("the message %q: got the error %v, want %v", message, err, wantErr)
+		}
+		_ = receiver.Close()
 	}
 }
 
