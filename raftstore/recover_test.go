@@ -161,7 +161,7 @@ func TestRecover_SingleSurvivorLeadsAndOthersRejoin(t *testing.T) {
 				}
 				recoverDir(t, newest.dir)
 				newest.start()
-				if got := newest.store.Topology(); got.Version != before.LastIndex+fsm.RecoveryGap ||
+				if got := newest.store.Topology(); got.Version != before.LastIndex+before.LastTerm*fsm.RecoveryGap ||
 					appliedName(newest) != last.Node("node-1").Name {
 					t.Errorf("restarted with version %d and %q, after %d and %q",
 						got.Version, appliedName(newest), before.LastIndex, last.Node("node-1").Name)
@@ -192,15 +192,22 @@ func TestRecover_SingleSurvivorLeadsAndOthersRejoin(t *testing.T) {
 }
 
 func TestRecover_TwoSurvivorsOfFive(t *testing.T) {
-	// With many uncommitted entries, the laggard's snapshot has the higher index, although the other one is newer.
-	for _, uncommitted := range []int{1, 20} {
-		t.Run(fmt.Sprint(uncommitted, " uncommitted"), func(t *testing.T) {
-			inBubble(t, func(t *testing.T) { testTwoSurvivors(t, uncommitted) })
+	for name, tt := range map[string]struct {
+		uncommitted int
+		repeats     bool
+	}{
+		"a short stale log": {1, false},
+		"a long stale log":  {20, false},
+		// The laggard's snapshot then has the higher index, although the other one is newer.
+		"the laggard is recovered again": {1, true},
+	} {
+		t.Run(name, func(t *testing.T) {
+			inBubble(t, func(t *testing.T) { testTwoSurvivors(t, tt.uncommitted, tt.repeats) })
 		})
 	}
 }
 
-func testTwoSurvivors(t *testing.T, uncommitted int) {
+func testTwoSurvivors(t *testing.T, uncommitted int, repeats bool) {
 	c, newest, laggard, last := newDivergedCluster(t, uncommitted)
 	keep := []recovery.Survivor{
 		{NodeID: newest.name, Address: newest.addr},
@@ -208,6 +215,14 @@ func testTwoSurvivors(t *testing.T, uncommitted int) {
 	}
 	recoverDir(t, newest.dir, keep...)
 	recoverDir(t, laggard.dir, keep[1], keep[0])
+	isLaggardAhead := func() bool { return readState(t, laggard.dir).LastIndex > readState(t, newest.dir).LastIndex }
+	if isLaggardAhead() {
+		t.Error("the laggard has the higher version, so its topology will go back")
+	}
+	for repeats && !isLaggardAhead() {
+		time.Sleep(time.Second) // backup names contain the time
+		recoverDir(t, laggard.dir, keep[1], keep[0])
+	}
 	laggard.start()
 	newest.start()
 	c.waitUntil("the member with the newest log leads", newest.store.IsLeader)

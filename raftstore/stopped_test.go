@@ -367,7 +367,8 @@ func TestRecover_ErrorNamesBackup(t *testing.T) {
 		s := mustOpenStopped(t, dir)
 		_, err := s.Recover(recovery.Plan{}, time.Now())
 		wantError(t, err, "no voters")
-		name := fmt.Sprintf("%d-%d-%d.tmp", before.LastTerm, before.LastIndex+fsm.RecoveryGap, time.Now().UnixMilli())
+		index := before.LastIndex + before.LastTerm*fsm.RecoveryGap
+		name := fmt.Sprintf("%d-%d-%d.tmp", before.LastTerm, index, time.Now().UnixMilli())
 		if err := errors.Join(os.MkdirAll(filepath.Join(dir, snapshotDir), 0o700),
 			os.WriteFile(filepath.Join(dir, snapshotDir, name), nil, 0o600)); err != nil {
 			t.Fatal(err)

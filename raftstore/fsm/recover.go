@@ -6,8 +6,8 @@ import (
 	"github.com/skshohagmiah/clusterkit/internal/topology"
 )
 
-// RecoveryGap is the amount that disaster recovery adds to the version and to every epoch. The lost majority may have
-// committed entries that the surviving node never received. The gap is larger than any plausible number of them.
+// RecoveryGap is the amount that disaster recovery adds to every epoch. The version grows by a multiple of it. The lost
+// majority may have committed entries that the survivor never received. The gap exceeds any plausible number of them.
 const RecoveryGap = 1 << 32
 
 // Recover returns the topology with which a cluster restarts after it has permanently lost its quorum. It does not

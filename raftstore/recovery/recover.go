@@ -120,7 +120,9 @@ func (s *StoppedStore) Recover(plan Plan, now time.Time) (backup string, err err
 	if err != nil {
 		return "", err
 	}
-	index := before.LastIndex + fsm.RecoveryGap
+	// Of two survivors, the one with the later term leads, even if it has the shorter log. It must get the higher
+	// index too, or the other one's topology would go back to a lower version.
+	index := before.LastIndex + before.LastTerm*fsm.RecoveryGap
 	err = s.writeRecoverySnapshot(plan.Voters, index, now)
 	if err == nil {
 		err = s.load()

@@ -13,7 +13,7 @@ func (p Position) After(q Position) bool {
 // Covers reports whether a snapshot that ends at p includes a leader's entry at q.
 //
 // The index would suffice, if it were not for an offline recovery. Its two survivors each write a snapshot of their
-// own. The one with the later term then leads, and may have the lower index.
+// own. The one with the later term then leads. It may have the lower index if the other has repeated the recovery.
 func (p Position) Covers(q Position) bool { return p.Index >= q.Index && p.Term >= q.Term }
 
 // Has reports whether the log contains the entry at p.
