@@ -139,7 +139,7 @@ func (r *relay) repeat(way route, req request, delay time.Duration) {
 	if wakeup.Sleep(r.ctx, delay) {
 		receiver := &upstream{route: way}
 		defer receiver.close()
-		_, _ = receiver.call(r.ctx, req) // Nobody waits for the second response.
+		_, _ = receiver.call(r.ctx, req) // The sender waits only for the first response.
 	}
 }
 

@@ -228,14 +228,14 @@ func TestElection_SucceedsAlthoughTheLeaderFailsDuringADemotion(t *testing.T) {
 }
 
 // A former voter, or a node that an offline recovery has left behind, must not depose the leader.
-func TestElection_IgnoresAStrangerThatIsNotAhead(t *testing.T) {
+func TestElection_IgnoresAnUnknownCandidateThatIsNotAhead(t *testing.T) {
 	inBubble(t, func(t *testing.T) {
 		c := newCluster(t, 3, tuning{})
 		leader := c.leader()
 		term, last := leader.store.Term(), leader.store.lastEntry()
-		for _, strangers := range []disk.Position{last, {Index: 1, Term: term + 5}, {Index: last.Index + 5}} {
-			if requestVote(leader, "stranger", "stranger:9001", term+9, strangers) || leader.store.Term() != term {
-				t.Errorf("a stranger whose log ends with %+v has disturbed a leader with %+v", strangers, last)
+		for _, end := range []disk.Position{last, {Index: 1, Term: term + 5}, {Index: last.Index + 5}} {
+			if requestVote(leader, "candidate", "candidate:9001", term+9, end) || leader.store.Term() != term {
+				t.Errorf("a candidate whose log ends with %+v has disturbed a leader with %+v", end, last)
 			}
 		}
 	})

@@ -162,11 +162,11 @@ func (t *Transport) handleRequest(from *inbound, rpc raft.RPC) (raft.RPCResponse
 }
 
 // Dispatch passes a request to Raft's main loop and waits for the response. It answers a heartbeat itself if the loop
-// is busy; see heartbeatPatience. It returns false if the transport is closed or the storage has failed.
+// is busy; see mainLoopTimeout. It returns false if the transport is closed or the storage has failed.
 func (t *Transport) Dispatch(rpc raft.RPC) (resp raft.RPCResponse, ok bool) {
 	respChan := make(chan raft.RPCResponse, 1)
 	rpc.RespChan = respChan
-	busy := time.After(heartbeatPatience)
+	busy := time.After(mainLoopTimeout)
 	for requests := t.requests; ; {
 		select {
 		case requests <- rpc:

@@ -16,17 +16,17 @@ import (
 //
 // The handler would do both on the connection's goroutine. Suppose that a candidate waits for the votes of term 5, and
 // that the leader of term 6 sends a heartbeat. The handler moves the node to term 6, but does not wake the main loop,
-// which goes on counting. The next late vote then makes the node a second leader of term 6.
+// which continues to count. The next late vote then makes the node a second leader of term 6.
 //
 // Upstream: https://github.com/hashicorp/raft/issues/695. Use the handler when it changes no state.
 func (t *Transport) SetHeartbeatHandler(func(raft.RPC)) {}
 
-// heartbeatPatience is how long a heartbeat of the current term waits for Raft's main loop, which blocks during each
+// mainLoopTimeout is how long a heartbeat of the current term waits for Raft's main loop, which blocks during each
 // write. The transport then answers it, and changes nothing. Otherwise a leader would step down whenever the disks of a
 // majority stalled for a second, and all leases would end, although no election can succeed without those disks.
 //
 // The answer says only that this node is still in the leader's term. It acknowledges no entry.
-const heartbeatPatience = 50 * time.Millisecond
+const mainLoopTimeout = 50 * time.Millisecond
 
 // maxAppendBytes is the approximate size limit of the entries in one AppendEntries request. A failed request
 // is resent in full, so small requests lose less progress on a slow network.

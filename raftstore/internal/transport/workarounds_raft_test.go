@@ -66,7 +66,7 @@ func TestHeartbeat_WaitsForTheMainLoopUnlessItChangesNothing(t *testing.T) {
 		req      raft.AppendEntriesRequest
 		wantWait time.Duration
 	}{
-		"the current term": {raft.AppendEntriesRequest{Term: loopbackTerm}, heartbeatPatience},
+		"the current term": {raft.AppendEntriesRequest{Term: loopbackTerm}, mainLoopTimeout},
 		"a later term":     {raft.AppendEntriesRequest{Term: loopbackTerm + 1}, time.Second},
 		"an earlier term":  {raft.AppendEntriesRequest{Term: loopbackTerm - 1}, time.Second},
 		"no heartbeat":     {raft.AppendEntriesRequest{Term: loopbackTerm, PrevLogEntry: 7}, time.Second},
