@@ -5,7 +5,7 @@ go 1.27.0
 require (
 	github.com/ipfs/go-datastore v0.9.2
 	github.com/kvtools/valkeyrie v1.0.0
-	github.com/skshohagmiah/clusterkit v0.1.0
+	github.com/skshohagmiah/clusterkit v0.2.0
 	github.com/stretchr/testify v1.12.1
 	github.com/ulule/limiter/v3 v3.11.2
 )

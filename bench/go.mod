@@ -5,7 +5,7 @@ go 1.27.0
 require (
 	github.com/google/pprof v0.0.0-20261213200306-ca7c90aa472b
 	github.com/miekg/dns v1.1.76
-	github.com/skshohagmiah/clusterkit v0.1.0
+	github.com/skshohagmiah/clusterkit v0.2.0
 	github.com/skshohagmiah/clusterkit/examples v0.0.0
 	gonum.org/v1/plot v0.17.0
 )

@@ -10,7 +10,7 @@ require (
 	github.com/jackc/pgx/v5 v5.14.1
 	github.com/klauspost/compress v1.21.1
 	github.com/redis/go-redis/v9 v9.24.1
-	github.com/skshohagmiah/clusterkit v0.1.0
+	github.com/skshohagmiah/clusterkit v0.2.0
 	go.etcd.io/bbolt v1.5.1
 	go.opentelemetry.io/contrib/instrumentation/net/http/otelhttp v0.73.0
 	go.opentelemetry.io/otel v1.48.0

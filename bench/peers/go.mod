@@ -7,7 +7,7 @@ require (
 	github.com/magiconair/properties v1.19.0
 	github.com/pingcap/go-ycsb v1.0.3
 	github.com/redis/rueidis v1.0.80
-	github.com/skshohagmiah/clusterkit v0.1.0
+	github.com/skshohagmiah/clusterkit v0.2.0
 	github.com/skshohagmiah/clusterkit/bench v0.0.0
 	github.com/skshohagmiah/clusterkit/examples/sqlite v0.0.0
 	go.etcd.io/etcd/client/v3 v3.7.5

@@ -4,7 +4,7 @@ go 1.27.0
 
 require (
 	github.com/dgraph-io/badger/v4 v4.9.6
-	github.com/skshohagmiah/clusterkit v0.1.0
+	github.com/skshohagmiah/clusterkit v0.2.0
 	modernc.org/sqlite v1.64.0
 )
 

@@ -3,4 +3,4 @@
 package version
 
 // maxCluster is the newest cluster version that this release supports.
-const maxCluster = 13
+const maxCluster = 14

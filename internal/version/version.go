@@ -9,7 +9,7 @@ package version
 import "fmt"
 
 // Release is the semantic version of this source tree, without the leading "v".
-const Release = "0.1.0"
+const Release = "0.2.0"
 
 // FirstCluster is the cluster version of release 0.1.0. Only unreleased builds had versions 1 to 12.
 const FirstCluster = 13

@@ -12,8 +12,8 @@ import (
 // maxInflatedBytes limits the size of a decompressed entry or snapshot.
 const maxInflatedBytes = 1 << 30
 
-// The test build compresses the entries and snapshots of cluster version 14. The normal build cannot read them.
-func init() { encodings[14] = encoding{pack: deflate, unpack: inflate} }
+// The test build compresses the entries and snapshots of cluster version 15. The normal build cannot read them.
+func init() { encodings[15] = encoding{pack: deflate, unpack: inflate} }
 
 func deflate(plain []byte) ([]byte, error) {
 	var packed bytes.Buffer

@@ -4,8 +4,8 @@ go 1.27.0
 
 require (
 	github.com/gin-gonic/gin v1.13.0
-	github.com/skshohagmiah/clusterkit v0.1.0
-	github.com/skshohagmiah/clusterkit/examples v0.1.0
+	github.com/skshohagmiah/clusterkit v0.2.0
+	github.com/skshohagmiah/clusterkit/examples v0.2.0
 )
 
 require (
