@@ -6,6 +6,7 @@ import (
 	"github.com/skshohagmiah/clusterkit/http/api"
 	"github.com/skshohagmiah/clusterkit/internal/node/membership"
 	"github.com/skshohagmiah/clusterkit/internal/topology"
+	"github.com/skshohagmiah/clusterkit/internal/version"
 )
 
 // JoinInfo is the response to GET /join-info. It contains the minimum that a joining node needs to
@@ -41,7 +42,7 @@ func (h *Handler) serveJoinInfo(w http.ResponseWriter, r *http.Request) error {
 	}
 	if t := h.node.Topology(); t.Bootstrapped() {
 		info.ClusterID, info.Hash = t.ClusterID, t.Hash
-		info.ClusterVersion = t.ClusterVersion
+		info.ClusterVersion = max(t.ClusterVersion, version.FirstCluster) // The next commit migrates an older one.
 		info.Config = &api.ConfigDocument{
 			ClusterName: t.Config.ClusterName, PartitionCount: t.Config.PartitionCount,
 			ReplicationFactor: t.Config.ReplicationFactor,

@@ -7,23 +7,14 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
-	"io/fs"
 	"log/slog"
 	"maps"
-	"os"
 	"strconv"
 	"strings"
 	"sync/atomic"
 
-	"github.com/skshohagmiah/clusterkit"
 	"github.com/skshohagmiah/clusterkit/internal/util/fsutil"
 	"github.com/skshohagmiah/clusterkit/internal/util/guard"
-)
-
-const (
-	// recordFile has the record, in DataDir.
-	recordFile   = "store.json"
-	recordFormat = 2
 )
 
 var errDataReplaced = errors.New("the backend has lost its data, or has older data than before")
@@ -47,7 +38,7 @@ func (b bookmark) String() string {
 	return b.ID + "." + strconv.FormatUint(b.Count, 10) + "." + b.Cluster
 }
 
-// parseBookmark returns the zero value for a text that is no bookmark.
+// parseBookmark returns the zero value for a text that is no bookmark. Cluster version 11 wrote only "ID.Count".
 func parseBookmark(text string) bookmark {
 	id, rest, _ := strings.Cut(text, ".")
 	digits, cluster, _ := strings.Cut(rest, ".")
@@ -61,44 +52,6 @@ func parseBookmark(text string) bookmark {
 // continues reports whether a database with the bookmark b has everything that it had at an earlier one.
 func (b bookmark) continues(earlier bookmark) bool {
 	return b.ID == earlier.ID && b.Count >= earlier.Count
-}
-
-// record is what DataDir knows about the database.
-type record struct {
-	Format   int
-	Bookmark bookmark
-	// Start counts the starts of DataDir. If the next one is not ours, another build may have changed the database.
-	Start uint64
-	savedState
-}
-
-// savedState is what a process leaves to the next. It holds for any database whose bookmark was stored after it.
-type savedState struct {
-	// Incarnation is the last process that has registered. The database has every write that it has confirmed.
-	Incarnation uint64
-	// Replicas has the progress by partition. It holds only in the store generation Generation.
-	Replicas   map[int]savedProgress `json:",omitempty"`
-	Generation uint64
-	// HasStopped is true after a clean stop. A snapshot of a running node's volume looks like a crash instead.
-	HasStopped bool `json:",omitempty"`
-}
-
-// savedProgress has the fields of a progress that is known.
-type savedProgress struct {
-	Complete, Newest position
-	UnsureIn         uint64 `json:",omitempty"`
-}
-
-// validReplicas returns the progress that still holds for a database with the bookmark found, which continues r's.
-func (r *record) validReplicas(found bookmark) map[int]savedProgress {
-	valid := maps.Clone(r.Replicas)
-	// A crash can come between the bookmark and its record. Only a progress that was saved for a crash allows for the
-	// changes since. A bookmark that is further ahead means that DataDir is an older copy.
-	maps.DeleteFunc(valid, func(_ int, saved savedProgress) bool {
-		ahead := found.Count - r.Bookmark.Count
-		return ahead > 1 || (ahead == 1 && saved.UnsureIn == 0)
-	})
-	return valid
 }
 
 // bookmarkTracker checks and advances the bookmark of a backend. It is safe for concurrent use.
@@ -128,8 +81,8 @@ type bookmarkTracker struct {
 
 // open compares the database with DataDir, and returns what still holds of the state that the last process has left.
 // The caller must advance the bookmark before any change, so that the result counts only once.
-func (t *bookmarkTracker) open(ctx context.Context) (savedState, error) {
-	last, err := t.readRecord()
+func (t *bookmarkTracker) open(ctx context.Context, generation uint64) (savedState, error) {
+	last, err := readRecord(t.path, generation)
 	if err != nil {
 		return savedState{}, err
 	}
@@ -225,33 +178,34 @@ func (t *bookmarkTracker) whileWriting(ctx context.Context, f func() error) erro
 }
 
 func (t *bookmarkTracker) increment(ctx context.Context, state savedState) error {
-	found, err := t.check(ctx)
+	text, err := t.check(ctx)
 	if err != nil {
 		return err
 	}
+	found := parseBookmark(text)
 	next := bookmark{ID: found.ID, Count: found.Count + 1, Cluster: cmp.Or(clusterTag(t.clusterID()), found.Cluster)}
-	return t.replace(ctx, found.String(), next, state)
+	return t.replace(ctx, text, next, state)
 }
 
 // check returns the stored bookmark if it is valid. Otherwise it reports the loss, once, and replaces the bookmark.
-func (t *bookmarkTracker) check(ctx context.Context) (bookmark, error) {
+func (t *bookmarkTracker) check(ctx context.Context) (string, error) {
 	text, err := t.read(ctx)
 	if err != nil {
-		return bookmark{}, err
+		return "", err
 	}
 	if expected := t.expected.Load(); expected != nil {
-		if found := parseBookmark(text); found.continues(*expected) {
-			return found, nil
+		if parseBookmark(text).continues(*expected) {
+			return text, nil
 		}
 		if err := t.reportLoss(); err != nil {
-			return bookmark{}, err
+			return "", err
 		}
 		t.expected.Store(nil)
 	}
 	if err := t.adopt(ctx, text); err != nil {
-		return bookmark{}, err
+		return "", err
 	}
-	return bookmark{}, errDataReplaced
+	return "", errDataReplaced
 }
 
 // distrust reports a loss of data although the bookmark is valid, and replaces the bookmark.
@@ -323,22 +277,4 @@ func (t *bookmarkTracker) read(ctx context.Context) (text string, err error) {
 		return "", fmt.Errorf("store method Bookmark: %w", err)
 	}
 	return text, nil
-}
-
-// readRecord returns nil if DataDir has no record.
-func (t *bookmarkTracker) readRecord() (last *record, err error) {
-	content, err := os.ReadFile(t.path)
-	if t.path == "" || errors.Is(err, fs.ErrNotExist) {
-		return nil, nil
-	} else if err != nil {
-		return nil, err
-	}
-	if err := json.Unmarshal(content, &last); err != nil || last == nil {
-		return nil, fmt.Errorf("%s is damaged: delete it, and call ReportDataLoss if the database may be old", t.path)
-	}
-	if last.Format != recordFormat {
-		return nil, fmt.Errorf("%w: %s has format %d, and this build reads %d: run the build that wrote it",
-			clusterkit.ErrIncompatibleVersion, t.path, last.Format, recordFormat)
-	}
-	return last, nil
 }

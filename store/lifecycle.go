@@ -73,7 +73,7 @@ func (s *Store) open(start uint64, isVolatile bool, recordLoss func() error) (er
 		writing: make(chan struct{}, 1), saved: make(map[int]savedProgress),
 	}
 	err = s.within(s.lifetime, 2*probeTimeout, func(ctx context.Context) error {
-		state, err := s.bookmarks.open(ctx)
+		state, err := s.bookmarks.open(ctx, s.ownership.StoreGeneration())
 		if err != nil {
 			return err
 		}

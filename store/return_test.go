@@ -427,7 +427,7 @@ func TestStart_FailsWithAClearError(t *testing.T) {
 
 		path := l.recordPath(1)
 		record, _ := os.ReadFile(path)
-		for content, want := range map[string]string{"{": "is damaged", `{"Format":1}`: "has format 1"} {
+		for content, want := range map[string]string{"{": "is damaged", `{"Format":3}`: "has format 3"} {
 			if err := os.WriteFile(path, []byte(content), 0o600); err != nil {
 				t.Fatal(err)
 			}

@@ -157,7 +157,7 @@ func parseBackupHeader(data []byte) (backupHeader, error) {
 		return backupHeader{}, notBackup(err)
 	}
 	if versioned.Format != 0 && versioned.Format != backupFormat {
-		refusal := version.Only(backupFormat).CheckStored("it has format version", versioned.Format)
+		refusal := version.Only(backupFormat).Check("it has format version", versioned.Format)
 		return backupHeader{}, fmt.Errorf("%w: %w", errBackupUnsupported, refusal)
 	}
 	var header backupHeader

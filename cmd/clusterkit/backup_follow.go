@@ -211,7 +211,7 @@ func (a *archiver) readChanges(request tablebackup.ChangesRequest) (page exportP
 		err = json.Unmarshal(page.Data, &changes)
 	}
 	if err == nil {
-		err = version.Only(tablebackup.Version).CheckStored("the node's changes have format version", changes.Format)
+		err = version.Only(tablebackup.Version).Check("the node's changes have format version", changes.Format)
 	}
 	return page, changes, err
 }

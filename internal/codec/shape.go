@@ -259,7 +259,7 @@ const (
 	rootPath = "value"
 	// customSuffix follows a position whose encoding its kind does not determine, so that Recorded does not assume one.
 	// The mark is an entry of its own, which keeps the schema compatible with one that lacks it.
-	customSuffix = "[encoding]"
+	customSuffix = topology.CustomEncodingSuffix
 	customMark   = "custom"
 	// A schema has every position down to fullSchemaDepth. Below that, it describes the contents of each type only at
 	// its first maxDeepUses positions, because types that refer to each other have exponentially many.

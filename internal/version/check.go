@@ -20,14 +20,6 @@ func (r Range) Check(subject string, found int) error {
 	return fmt.Errorf("%w: %s", ErrIncompatible, r.Refusal(subject, found))
 }
 
-// CheckStored is like Check, for a stored format whose versions below the range were never released.
-func (r Range) CheckStored(subject string, found int) error {
-	if 0 < found && found < r.Min {
-		return fmt.Errorf("%w: %s", ErrIncompatible, r.RefusalOfUnreleased(subject, found))
-	}
-	return r.Check(subject, found)
-}
-
 // Mismatch returns ErrIncompatible for a peer that supports other versions of a protocol. The text has both ranges,
 // and says which side to upgrade. The protocol has a name such as "the stream protocol".
 func (r Range) Mismatch(protocol string, peer Range) error {

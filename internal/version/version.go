@@ -11,8 +11,16 @@ import "fmt"
 // Release is the semantic version of this source tree, without the leading "v".
 const Release = "0.2.0"
 
-// FirstCluster is the cluster version of release 0.1.0. Only unreleased builds had versions 1 to 12.
-const FirstCluster = 13
+// These versions never change, because the data that has them must open in every later release.
+const (
+	// FirstCluster is the cluster version of release 0.1.0, and the oldest that nodes use with each other.
+	FirstCluster = 13
+	// MigratedCluster is the one older version whose DataDirs open. It becomes FirstCluster with the next commit.
+	MigratedCluster = 11
+)
+
+// IsReadable reports whether this release reads the DataDirs, Raft entries and snapshots of a cluster version.
+func IsReadable(cluster int) bool { return cluster == MigratedCluster || Cluster().Contains(cluster) }
 
 // Cluster returns the cluster versions that this release supports. .github/CONTRIBUTING.md says when they change.
 func Cluster() Range { return Range{Min: FirstCluster, Max: maxCluster} }
@@ -49,10 +57,15 @@ func (r Range) RefusalBy(release, subject string, found int) string {
 	return fmt.Sprintf("%s %d, but ClusterKit %s supports %v; %s", subject, found, release, r, advice)
 }
 
-// RefusalOfUnreleased is like Refusal, for a version that only builds from before the first release have written.
-// No release reads such data, so there is no upgrade to recommend.
-func (r Range) RefusalOfUnreleased(subject string, found int) string {
-	return fmt.Sprintf("%s %d, but ClusterKit %s supports %v; no release reads the data of an unreleased build: "+
-		"run the build that wrote it, and copy the data into a new cluster with your program",
-		subject, found, Release, r)
+// ClusterRefusal is like Refusal, for a cluster version outside Cluster. Its advice keeps the cluster's data.
+func ClusterRefusal(subject string, found int) string {
+	advice := `run the old build, take a backup with its CLI ("clusterkit backup > FILE"), start a new cluster of ` +
+		`this release in empty DataDirs, and restore the backup with this release's CLI ("clusterkit restore FILE")`
+	switch {
+	case found >= FirstCluster:
+		return Cluster().Refusal(subject, found)
+	case found == MigratedCluster:
+		advice = "stop all nodes, and then start them all with this release, on the same DataDirs"
+	}
+	return fmt.Sprintf("%s %d, but ClusterKit %s supports %v; %s", subject, found, Release, Cluster(), advice)
 }

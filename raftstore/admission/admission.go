@@ -28,7 +28,7 @@ type Caller interface {
 // Check returns an error unless the caller may propose cmd. A nil caller is the leader itself.
 // Check returns the caller's error if the command is reserved for another node, and
 // topology.ErrInvalid if only the leader's planner may issue it, or if fsm.CheckDataChange or
-// fsm.RegisterNode.CheckTables refuses it, or if an operator removes an active node.
+// fsm.RegisterNode.AdmitTables refuses it, or if an operator removes an active node.
 //
 // A RegisterNode command must also pass rebalance.Admit, an ExpectRestart command CheckRestart,
 // and a Split command CheckSplit.
@@ -42,7 +42,7 @@ func Check(t *topology.Topology, caller Caller, cmd fsm.Command) error {
 		return fsm.OutcomeInvalid.Errorf("%T is not on the list of commands that nodes and operators may propose", cmd)
 	}
 	if register, ok := cmd.(fsm.RegisterNode); ok {
-		if err := register.CheckTables(t); err != nil {
+		if err := register.AdmitTables(t); err != nil {
 			return fsm.OutcomeInvalid.Errorf("%w", err)
 		}
 	}

@@ -7,6 +7,7 @@ import (
 	"strings"
 
 	"github.com/skshohagmiah/clusterkit/internal/topology"
+	"github.com/skshohagmiah/clusterkit/internal/version"
 )
 
 // Apply applies the entry that was committed at the given Raft index. It returns the next topology and the outcome of
@@ -18,6 +19,10 @@ import (
 //
 // Apply copies the slice of partition pointers at most once, plus each node and partition that the commands change.
 func Apply(t *topology.Topology, index uint64, e Entry) (*topology.Topology, []Outcome) {
+	if t.ClusterVersion == version.MigratedCluster && !e.isVersion11 {
+		t = Migrate(t)
+		t.Version = index
+	}
 	outcomes := make([]Outcome, len(e.Commands))
 	if receipt, ok := FindReceipt(t, e.ID); ok && e.ID != "" {
 		reason := fmt.Sprintf("the entry was already applied at index %d", receipt.Index)

@@ -82,7 +82,7 @@ func EncodeEntryAt(clusterVersion int, e Entry) ([]byte, error) {
 	if len(b) >= MaxEntryBytes {
 		return nil, fmt.Errorf("fsm: encode entry: %d bytes, at most %d: split it", len(b)+1, MaxEntryBytes)
 	}
-	return encodeVersioned(clusterVersion, "entry", b)
+	return encodeVersioned(max(clusterVersion, version.FirstCluster), "entry", b)
 }
 
 // DecodeEntry is the inverse of EncodeEntry. An unknown format version, command kind or field is an error. A node that
@@ -97,6 +97,7 @@ func DecodeEntry(b []byte) (Entry, error) {
 			wire.ID, maxEntryIDBytes)
 	}
 	e := Entry{ID: wire.ID, At: wire.At, Commands: make([]Command, len(wire.Commands))}
+	e.isVersion11 = ClusterVersionOf(b) == version.MigratedCluster
 	for i, c := range wire.Commands {
 		prototype, ok := commandsByKind[c.Kind]
 		if !ok {
@@ -106,6 +107,9 @@ func DecodeEntry(b []byte) (Entry, error) {
 		command := reflect.New(reflect.TypeOf(prototype))
 		if err := decodeStrict(c.Body, command.Interface()); err != nil {
 			return Entry{}, fmt.Errorf("fsm: decode %s: %w", c.Kind, err)
+		}
+		if begin, ok := command.Interface().(*BeginRestore); ok && e.isVersion11 {
+			begin.Source = sourceFromVersion11(begin.Source)
 		}
 		e.Commands[i] = command.Elem().Interface().(Command)
 	}
@@ -181,7 +185,7 @@ func EncodeSnapshot(t *topology.Topology) ([]byte, error) {
 	if err != nil {
 		return nil, fmt.Errorf("fsm: encode snapshot: %w", err)
 	}
-	return encodeVersioned(t.ClusterVersion, "snapshot", b)
+	return encodeVersioned(orFirstVersion(t.ClusterVersion), "snapshot", b)
 }
 
 // DecodeSnapshot is the inverse of EncodeSnapshot. It fails if the decoded topology does not pass Check.
@@ -190,10 +194,13 @@ func DecodeSnapshot(b []byte) (*topology.Topology, error) {
 	if err := decodeVersioned(b, "snapshot", t); err != nil {
 		return nil, err
 	}
+	if t.ClusterVersion == version.MigratedCluster && t.Restore != nil {
+		t.Restore.Source = sourceFromVersion11(t.Restore.Source)
+	}
 	if err := Check(t); err != nil {
 		return nil, fmt.Errorf("fsm: decode snapshot: %w", err)
 	}
-	if ClusterVersionOf(b) != max(t.ClusterVersion, version.FirstCluster) {
+	if ClusterVersionOf(b) != orFirstVersion(t.ClusterVersion) {
 		return nil, fmt.Errorf("fsm: decode snapshot: it has format version %d, but cluster version %d",
 			ClusterVersionOf(b), t.ClusterVersion)
 	}
@@ -202,10 +209,9 @@ func DecodeSnapshot(b []byte) (*topology.Topology, error) {
 
 // encodeVersioned returns the version byte and the body for the given JSON. what names the value in errors.
 func encodeVersioned(clusterVersion int, what string, body []byte) ([]byte, error) {
-	clusterVersion = max(clusterVersion, version.FirstCluster)
-	if !decodableVersions().Contains(clusterVersion) {
+	if !version.IsReadable(clusterVersion) {
 		return nil, OutcomeIncompatibleVersion.Errorf("fsm: encode %s: %s",
-			what, decodableVersions().Refusal("the cluster has version", clusterVersion))
+			what, version.ClusterRefusal("the cluster has version", clusterVersion))
 	}
 	if encoding, ok := encodings[clusterVersion]; ok {
 		var err error
@@ -216,20 +222,15 @@ func encodeVersioned(clusterVersion int, what string, body []byte) ([]byte, erro
 	return append([]byte{byte(clusterVersion)}, body...), nil //#nosec G115 -- the range was checked above
 }
 
-// decodableVersions returns the cluster versions whose entries and snapshots this release can decode.
-func decodableVersions() version.Range {
-	return version.Range{Min: version.FirstCluster, Max: version.Cluster().Max}
-}
-
 // decodeVersioned checks the version byte and decodes the body after it into v. what names the value in errors.
 func decodeVersioned(b []byte, what string, v any) error {
 	if len(b) == 0 {
 		return fmt.Errorf("fsm: decode %s: no bytes", what)
 	}
 	clusterVersion, body := ClusterVersionOf(b), b[1:]
-	if !decodableVersions().Contains(clusterVersion) {
+	if !version.IsReadable(clusterVersion) {
 		return OutcomeIncompatibleVersion.Errorf("fsm: decode %s: %s",
-			what, decodableVersions().Refusal("it has format version", clusterVersion))
+			what, version.ClusterRefusal("it has format version", clusterVersion))
 	}
 	if encoding, ok := encodings[clusterVersion]; ok {
 		var err error

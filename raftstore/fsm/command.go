@@ -27,6 +27,9 @@ type Entry struct {
 	At int64
 	// Commands are the changes to apply.
 	Commands []Command
+
+	// isVersion11 marks a decoded entry of version.MigratedCluster; see version11.go.
+	isVersion11 bool
 }
 
 // Command is one change to the topology. Only this package implements it; see commandsByKind for the list.

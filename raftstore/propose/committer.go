@@ -150,7 +150,7 @@ func (c *Committer) admit(ctx context.Context, cmd fsm.Command) error {
 	if isRemote {
 		caller = remoteCaller
 	}
-	if err := admission.Check(c.Store.Topology(), caller, cmd); err != nil {
+	if err := admission.Check(fsm.Migrate(c.Store.Topology()), caller, cmd); err != nil {
 		return err
 	}
 	register, ok := cmd.(fsm.RegisterNode)
@@ -196,7 +196,7 @@ func (c *Committer) admitPeerRegistration(ctx context.Context, caller peer.Calle
 // would copy from a primary that may have failed.
 // Only topology.ErrInvalid and topology.ErrConflict are final.
 func (c *Committer) checkRegistration(record topology.Node) error {
-	t := c.Store.Topology()
+	t := fsm.Migrate(c.Store.Topology())
 	err := rebalance.Admit(t, c.Gossip.Member, record)
 	if err == nil {
 		if len(t.Nodes) == 0 && c.ExpectedNodes > 0 {

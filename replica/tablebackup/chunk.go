@@ -23,7 +23,7 @@ import (
 	"github.com/skshohagmiah/clusterkit/internal/version"
 )
 
-// Version is the value of Chunk.Format. Only unreleased builds wrote versions 1 to 3.
+// Version is the value of Chunk.Format.
 const Version = 4
 
 // Chunk is one response of an export, or one request of a restore.
@@ -168,7 +168,7 @@ func Parse(data []byte) (*Chunk, error) {
 	// Another version may have other types. Unmarshal still decodes the fields that fit.
 	if err == nil || chunk.Format != 0 {
 		const subject = "the backup's tables have format version"
-		if err := version.Only(Version).CheckStored(subject, chunk.Format); err != nil {
+		if err := version.Only(Version).Check(subject, chunk.Format); err != nil {
 			return nil, err
 		}
 	}

@@ -43,6 +43,8 @@ type Summary struct {
 	clock    time.Duration
 	hash     string
 	tables   map[string]topology.Table
+	// hasClocks reports whether a snapshot has had a Clock. Exports have those since release 0.1.0.
+	hasClocks bool
 	// archives has the complete snapshots of the state machines.
 	archives map[Machine][]archive
 	// replays has an element for each of those, by Snapshot.ID.
@@ -84,6 +86,7 @@ func (s *Summary) Add(chunk *Chunk) error {
 		}
 	}
 	for _, part := range chunk.Parts {
+		s.hasClocks = s.hasClocks || part.Snapshot.Clock != 0
 		if err := s.addPart(part); err != nil {
 			return err
 		}
@@ -131,6 +134,9 @@ func (s *Summary) Tables() []TableSummary {
 	tables := make([]TableSummary, 0, len(s.tables))
 	for _, name := range slices.Sorted(maps.Keys(s.tables)) {
 		table := TableSummary{Table: s.tables[name]}
+		if s.clock != 0 && !s.hasClocks && table.Format.GoNames == nil {
+			table.Format = table.Format.WithUnknownGoNames()
+		}
 		for snapshotVersion, sizes := range s.sizes {
 			if s.isCurrent(name, snapshotVersion) {
 				table.Size = table.plus(sizes[name])

@@ -51,14 +51,14 @@ func TestChunk_MatchesTheGoldenFile(t *testing.T) {
 	})
 }
 
-func TestParse_RefusesUnreleasedVersions(t *testing.T) {
+func TestParse_RefusesOlderVersions(t *testing.T) {
 	data, err := os.ReadFile("testdata/v2-chunk.json")
 	if err != nil {
 		t.Fatal(err)
 	}
 	for _, chunk := range [][]byte{data, []byte(`{"format":1,"table":"notes"}`)} {
 		_, err := Parse(chunk)
-		if !errors.Is(err, version.ErrIncompatible) || !strings.Contains(err.Error(), "unreleased build") {
+		if !errors.Is(err, version.ErrIncompatible) || !strings.Contains(err.Error(), "use an older release") {
 			t.Errorf("%.20q: got %v, want a refusal", chunk, err)
 		}
 	}

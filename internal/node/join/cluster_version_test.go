@@ -14,7 +14,8 @@ func TestCheckClusterVersion_GivesTheFixThatSuitsTheCluster(t *testing.T) {
 	t.Parallel()
 	for found, fix := range map[int]string{
 		0:                         "", // The member has no topology yet.
-		version.FirstCluster - 1:  "copy the data into a new cluster",
+		version.FirstCluster - 1:  "take a backup",
+		version.MigratedCluster:   "stop all nodes",
 		version.FirstCluster:      "",
 		version.Cluster().Max + 1: "use a newer release",
 	} {

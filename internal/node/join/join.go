@@ -176,20 +176,14 @@ func (j *Joiner) rejoin(ctx context.Context, clusterID string) (Target, error) {
 	return target, nil
 }
 
-// checkClusterVersion refuses a cluster that is too new for this release, before a new node opens its cluster port.
-// The member at addr may lag behind the cluster, so only the leader can decide that the cluster is too old.
-//
-// A cluster of an unreleased build is refused here too. Its leader could not decode the registration, and would answer
-// with the advice that suits itself: to use a newer release.
+// checkClusterVersion refuses a cluster whose version this release lacks, before a new node opens its cluster port.
+// An older leader could not decode the registration, and would advise this node to use a newer release.
 func checkClusterVersion(info ckhttp.JoinInfo, addr string) error {
-	refusal := version.Cluster().Refusal
-	if 0 < info.ClusterVersion && info.ClusterVersion < version.FirstCluster {
-		refusal = version.Cluster().RefusalOfUnreleased
-	} else if info.ClusterVersion <= version.Cluster().Max {
+	if info.ClusterVersion == 0 || version.Cluster().Contains(info.ClusterVersion) {
 		return nil
 	}
 	return fsm.OutcomeIncompatibleVersion.Errorf("%w: %s", ErrRefused,
-		refusal("the cluster at "+addr+" has version", info.ClusterVersion))
+		version.ClusterRefusal("the cluster at "+addr+" has version", info.ClusterVersion))
 }
 
 // prepareBootstrap chooses the ID of a new cluster. To prevent a split brain, it first listens on

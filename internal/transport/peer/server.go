@@ -13,6 +13,7 @@ import (
 	"github.com/skshohagmiah/clusterkit/internal/topology"
 	"github.com/skshohagmiah/clusterkit/internal/transport/netutil"
 	"github.com/skshohagmiah/clusterkit/internal/util/guard"
+	"github.com/skshohagmiah/clusterkit/internal/version"
 	"github.com/skshohagmiah/clusterkit/raftstore/fsm"
 )
 
@@ -104,6 +105,10 @@ func (s *Server) dispatch(ctx context.Context, r callRequest) (any, error) {
 	switch r.Method {
 	case methodPropose:
 		return withArgument(r, func(p proposal) (any, error) {
+			// An older format is readable for the sake of stored entries. Its sender must not take part.
+			if err := version.Cluster().Check("the proposal has cluster version", int(p.Format)); err != nil {
+				return nil, fsm.OutcomeInvalid.Errorf("%w", err)
+			}
 			e, err := fsm.DecodeEntry(append([]byte{p.Format}, p.Entry...))
 			if err != nil {
 				return nil, fsm.OutcomeInvalid.Errorf("%w", err)

@@ -33,7 +33,7 @@ const (
 )
 
 const (
-	identityFormat = 12 // Only unreleased builds wrote formats 1 to 11.
+	identityFormat = 12
 	lockFile       = "lock"
 )
 
@@ -167,15 +167,11 @@ func (i *Identity) load(nodeID, advice string) error {
 	switch {
 	case err != nil:
 		return fmt.Errorf("raftstore: %s is damaged: %w: %s", path, err, advice)
-	case record.Format < identityFormat:
-		return incompatibleError("%s",
-			version.Only(identityFormat).RefusalOfUnreleased(path+" has format", record.Format))
-	case record.Format > identityFormat:
-		return incompatibleError("%s; if no newer release wrote the file, %s",
+	case record.ClusterVersion < version.FirstCluster && !isSupportedDataDir(record.ClusterVersion):
+		return incompatibleError("%s", version.ClusterRefusal(path+" has cluster version", record.ClusterVersion))
+	case record.Format != identityFormat:
+		return incompatibleError("%s; if no other release wrote the file, %s",
 			version.Only(identityFormat).Refusal(path+" has format", record.Format), advice)
-	case 0 < record.ClusterVersion && record.ClusterVersion < version.FirstCluster:
-		return incompatibleError("%s",
-			version.Cluster().RefusalOfUnreleased(path+" has cluster version", record.ClusterVersion))
 	case !isSupportedDataDir(record.ClusterVersion):
 		return incompatibleError("%s, and keep the DataDir",
 			version.Cluster().Refusal(path+" has cluster version", record.ClusterVersion))
@@ -191,7 +187,7 @@ func (i *Identity) load(nodeID, advice string) error {
 
 // isSupportedDataDir reports whether this release can open a DataDir that records the given cluster version.
 func isSupportedDataDir(clusterVersion int) bool {
-	return clusterVersion == 0 || version.Cluster().Contains(clusterVersion)
+	return clusterVersion == 0 || version.IsReadable(clusterVersion)
 }
 
 // isNonEmptyFile reports whether the file exists and is not empty.

@@ -188,13 +188,13 @@ func TestReadIdentity_ReadsTheGoldenFile(t *testing.T) {
 	}
 }
 
-func TestReadIdentity_RefusesDataDirOfUnreleasedBuild(t *testing.T) {
+func TestReadIdentity_RefusesAnOlderDataDirWithTheWayThroughABackup(t *testing.T) {
 	t.Parallel()
-	for _, format := range []string{"2", "11"} {
+	for format, cluster := range map[string]string{"2": "1", "11": "10"} {
 		dir := t.TempDir()
 		copyFile(t, filepath.Join("testdata", "identity-"+format+".json"), filepath.Join(dir, IdentityFile))
 		_, err := loadAndClose(t, dir, "node-7")
-		wantError(t, err, "format "+format, "supports 12", "unreleased build")
+		wantError(t, err, "has cluster version "+cluster+",", "clusterkit backup", "clusterkit restore")
 		if !errors.Is(err, topology.ErrIncompatibleVersion) {
 			t.Errorf("format %s: got %v, want ErrIncompatibleVersion", format, err)
 		}

@@ -63,6 +63,9 @@ func (m *Manager) begin(ctx context.Context, chunk *tablebackup.Chunk) error {
 		if areTables && table.Keys == 0 && !restore.Overwrite {
 			continue
 		}
+		if existing != nil {
+			table.Format = table.Format.PresumeGoNames(existing.Format)
+		}
 		if table.Options.StateMachine {
 			if err := checkLayout(t, table, restore.Hash, m.machines.LacksPrune(table.Name)); err != nil {
 				return fmt.Errorf("%w: %w", tableerr.ErrInvalid, err)

@@ -20,7 +20,6 @@ const (
 	formatFile = "format"
 	// dirFormat is the version of everything in Dir: the log and its batches, pebble's files, the keys and the values.
 	// A release must raise the number in formatFile before it writes a newer format of any of them.
-	// Only unreleased builds wrote versions 1 to 4.
 	dirFormat = 5
 )
 
@@ -39,7 +38,7 @@ func checkFormat(dir string) error {
 	if err != nil || found < 1 {
 		return &kv.DamageError{File: path, Err: fmt.Errorf("it holds %.20q and not a version", content)}
 	}
-	return version.Only(dirFormat).CheckStored("the tables in "+dir+" have format version", found)
+	return version.Only(dirFormat).Check("the tables in "+dir+" have format version", found)
 }
 
 // checkLayout refuses a directory that has files, but no part of a store. That is an unknown format, and not damage.

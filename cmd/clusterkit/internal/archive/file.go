@@ -210,7 +210,7 @@ func (f *changesFile) readFormat() error {
 		return f.damagedEnd("it does not begin like a file of changes")
 	}
 	f.offset = int64(len(line))
-	return version.Only(formatVersion).CheckStored("the file "+f.name+" has format version", format)
+	return version.Only(formatVersion).Check("the file "+f.name+" has format version", format)
 }
 
 // damagedEnd returns the error for damage that no intact record is known to follow.

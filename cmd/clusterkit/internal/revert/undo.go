@@ -83,7 +83,7 @@ func unseal(l *line) (u undo, _ error) {
 		return u, errors.New(`the field "undo" is missing: keep whole lines, as grep and jq 'select(...)' do`)
 	}
 	sealed, sum := l.Undo[:len(l.Undo)-checksumBytes], l.Undo[len(l.Undo)-checksumBytes:]
-	if err := version.Only(undoVersion).CheckStored("the line has format version", int(sealed[0])); err != nil {
+	if err := version.Only(undoVersion).Check("the line has format version", int(sealed[0])); err != nil {
 		return u, err
 	}
 	if !bytes.Equal(sum, checksum(sealed, l)) || cbor.Unmarshal(sealed[1:], &u) != nil {
