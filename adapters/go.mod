@@ -5,7 +5,7 @@ go 1.27.0
 require (
 	github.com/ipfs/go-datastore v0.9.2
 	github.com/kvtools/valkeyrie v1.0.0
-	github.com/skshohagmiah/clusterkit v0.2.0
+	github.com/skshohagmiah/clusterkit v0.0.0-20270105190457-cbf745b6968b
 	github.com/stretchr/testify v1.12.1
 	github.com/ulule/limiter/v3 v3.11.2
 )
@@ -75,4 +75,5 @@ require (
 	google.golang.org/protobuf v1.36.12 // indirect
 )
 
+// This applies only in a clone. Users get the version above or a later one, so that must be a commit that exists.
 replace github.com/skshohagmiah/clusterkit => ../

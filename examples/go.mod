@@ -10,7 +10,7 @@ require (
 	github.com/jackc/pgx/v5 v5.14.1
 	github.com/klauspost/compress v1.21.1
 	github.com/redis/go-redis/v9 v9.24.1
-	github.com/skshohagmiah/clusterkit v0.2.0
+	github.com/skshohagmiah/clusterkit v0.0.0-20270105190457-cbf745b6968b
 	go.etcd.io/bbolt v1.5.1
 	go.opentelemetry.io/contrib/instrumentation/net/http/otelhttp v0.73.0
 	go.opentelemetry.io/otel v1.48.0
@@ -91,4 +91,5 @@ require (
 	google.golang.org/genproto/googleapis/rpc v0.0.0-20261208174415-ec42e8b014cb // indirect
 )
 
+// This applies only in a clone. Users get the version above or a later one, so that must be a commit that exists.
 replace github.com/skshohagmiah/clusterkit => ../

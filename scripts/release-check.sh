@@ -2,7 +2,7 @@
 # Uses this checkout as a new user would after a release. It serves the published modules from a file proxy, installs
 # the CLI, and builds the programs and imports of the documentation in a new module. Last, it breaks a build
 # with an upgrade, and repairs it as the manual says. Only that part needs the real module proxy once the cache is full.
-# The unreleased version enters only a temporary module cache. internal/repotest tests the steps with a clone.
+# The unreleased version enters only a temporary module cache. internal/repotest tests the steps without a tag.
 set -euo pipefail
 cd "$(dirname "$0")/.."
 
@@ -19,22 +19,23 @@ trap 'rm -rf "$work"' EXIT
 export GOFLAGS="-modcacherw -trimpath" GOWORK=off CGO_ENABLED=0
 
 # tag_copy commits the working tree to a new repository, and creates the tags of the release there.
-tag_copy() (
-	export GIT_CONFIG_GLOBAL=/dev/null
-	git init -q --bare "$work/repository"
-	export GIT_DIR=$work/repository GIT_WORK_TREE=$root
-	git add -A
-	git -c user.name=release -c user.email=release@example.com commit -q -m "$version"
+tag_copy() {
+	scripts/origin.sh "$work/repository"
 	for prefix in "" "${nested[@]/%//}"; do
-		git tag "$prefix$version"
+		GIT_CONFIG_GLOBAL=/dev/null git -C "$work/repository" tag "$prefix$version"
 	done
-)
+}
 
-# fill_proxy downloads the tagged modules from that repository, with the same command as a real proxy.
+# fill_proxy downloads the tagged modules from that repository, with the same command as a real proxy. It adds
+# the versions of the library that the nested modules require.
 fill_proxy() (
+	wanted=("${modules[@]/%/@$version}")
+	for directory in "${nested[@]}"; do
+		wanted+=("$(go list -C "$directory" -m -f '{{.Path}}@{{.Version}}' "$library")")
+	done
 	cd "$work"
 	export GIT_CONFIG_COUNT=1 GIT_CONFIG_KEY_0=url.file://$work/repository.insteadOf GIT_CONFIG_VALUE_0=https://$library
-	GOMODCACHE=$work/proxy GOPROXY=direct GOSUMDB=off go mod download "${modules[@]/%/@$version}"
+	GOMODCACHE=$work/proxy GOPROXY=direct GOSUMDB=off go mod download "${wanted[@]}"
 )
 
 # new_module creates an empty module and makes it the current directory.

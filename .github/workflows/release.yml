@@ -1,6 +1,6 @@
 name: release
 
-# The tags of the nested modules, such as examples/v0.1.0, do not match this pattern.
+# The tags of the nested modules, such as examples/v0.2.0, do not match this pattern.
 on:
   push:
     tags: ["v*"]
@@ -18,6 +18,7 @@ jobs:
       - uses: actions/checkout@08c6903cd8c0fde910a37f88322edcfb5dd907a8 # v5.0.0
         with:
           persist-credentials: false
+          fetch-depth: 0 # The tests use earlier commits.
       - uses: actions/setup-go@44694675825211faa026b3c33043df3e48a5fa00 # v6.0.0
         with:
           go-version-file: go.mod

@@ -9,7 +9,7 @@ spec:
   securityContext: {runAsNonRoot: true, runAsUser: 65532, runAsGroup: 65532, seccompProfile: {type: RuntimeDefault}}
   containers:
     - name: cli
-      image: registry.example.com/clusterkit:1 # build it from your clone's cmd/clusterkit, like your program's
+      image: registry.example.com/clusterkit:1 # build it with the CLI, like your program's
       args: [inspect, --data-dir=/data]
       securityContext: {allowPrivilegeEscalation: false, capabilities: {drop: [ALL]}}
       volumeMounts: [{name: data, mountPath: /data}]

@@ -11,6 +11,7 @@ import (
 	"net/http"
 	"os/exec"
 	"path/filepath"
+	"regexp"
 	"strings"
 	"testing"
 	"time"
@@ -18,7 +19,9 @@ import (
 	"github.com/skshohagmiah/clusterkit/internal/lab/cluster"
 )
 
-// The pages of the adapters and the examples assume the clone of getting started, so one newcomer reads all three.
+const adapterImport = "package main\n\nimport _ \"" + modulePath + "/adapters/limiterstore\"\n"
+
+// The pages of the adapters and the examples assume the module of getting started, so one newcomer reads all three.
 // TestReadme_ValueSurvivesAKill follows the README.
 func TestInstall_PagesLeadToWorkingPrograms(t *testing.T) {
 	t.Parallel()
@@ -32,14 +35,66 @@ func TestInstall_PagesLeadToWorkingPrograms(t *testing.T) {
 		}
 	}
 	user.checkCLI(t, nodes)
+	user.checkFetched(t, modulePath)
 
-	user.save(t, "adapter.go", fmt.Sprintf("package main\n\nimport _ %q\n", modulePath+"/adapters/limiterstore"))
+	user.save(t, "adapter.go", adapterImport)
 	user.follow(t, "adapters/README.md")
-	user.run(t, "go list -deps .") // This finds every import. The tests of the adapters compile them.
+	user.run(t, "go build")
+	user.checkFetched(t, modulePath, modulePath+"/adapters")
 
-	user.dir = filepath.Join(user.home, "clusterkit")
+	user.save(t, "main.go", readText(t, "examples/sessions/main.go"))
 	binary, variables = user.follow(t, "examples/README.md")
 	postWhenReady(t, startNodes(t, binary, variables)[0], "/login?user=ann")
+	user.run(t, findText(t, "examples/README.md", `(?m)^go get .*`))
+	user.checkFetched(t, modulePath, modulePath+"/examples")
+	user.checkRaft(t)
+}
+
+// A user who names only a nested module gets the version of the library that it requires. If that is too old for this
+// test, require a later commit of main.
+func TestInstall_NestedModulesBuildAlone(t *testing.T) {
+	t.Parallel()
+	for _, module := range []string{modulePath + "/adapters", modulePath + "/examples"} {
+		t.Run(filepath.Base(module), func(t *testing.T) {
+			t.Parallel()
+			user := newNewcomer(t)
+			user.run(t, fmt.Sprintf("go mod init app && go get %[1]s/...@%[2]s && go build %[1]s/...", module, user.commit))
+			user.checkFetched(t, module)
+			user.checkRaft(t)
+		})
+	}
+}
+
+func TestInstall_CloneIsAnAlternative(t *testing.T) {
+	t.Parallel()
+	const page = "docs/getting-started.md"
+	user := newNewcomer(t)
+	user.run(t, findText(t, page, `(?m)^mkdir .*\ngo mod init .*`))
+	user.run(t, findText(t, page, "(?m)^git clone [^`]*"))
+	user.save(t, "main.go", goBlock.FindStringSubmatch(readText(t, page))[1])
+	user.save(t, "adapter.go", adapterImport)
+	user.run(t, findText(t, "adapters/README.md", "go mod edit [^`]*"))
+	user.run(t, "go mod tidy")
+	user.checkRaft(t)
+	for _, module := range []string{modulePath, modulePath + "/adapters"} {
+		if got := user.output(t, "go list -m "+module); !strings.Contains(got, " => ../clusterkit") {
+			t.Errorf("the module uses %s, want the clone", got)
+		}
+	}
+
+	nodes := startNodes(t, user.binaryOf(t, "go run ."), []string{"NODE_ID=node-1 HTTP_ADDR=127.0.0.1:8080"})
+	postWhenReady(t, nodes[0], "/visits/home")
+	user.checkCLI(t, nodes)
+}
+
+// findText returns the first match of a pattern in a page.
+func findText(t *testing.T, page, pattern string) string {
+	t.Helper()
+	match := regexp.MustCompile(pattern).FindString(readText(t, page))
+	if match == "" {
+		t.Fatalf("%s has nothing that matches %s", page, pattern)
+	}
+	return match
 }
 
 // startNodes runs the binary once for each list of variables. Other programs may use the ports in these lists, so

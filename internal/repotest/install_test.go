@@ -1,7 +1,7 @@
 package repotest
 
-// This file follows the manual's steps from an empty directory to a running program. scripts/release-check.sh tests
-// the other way to install ClusterKit, which needs a tagged release.
+// This file follows the manual's steps from an empty directory to a running program, with a repository that has no
+// tags. scripts/release-check.sh tests a tagged release.
 
 import (
 	"fmt"
@@ -9,6 +9,7 @@ import (
 	"os/exec"
 	"path/filepath"
 	"regexp"
+	"slices"
 	"strings"
 	"testing"
 )
@@ -18,58 +19,75 @@ var (
 	instruction = regexp.MustCompile("(?s)```sh\n(.*?)```|[Ss]ave this as `(\\S+)`:\n\n```go\n(.*?)```")
 	// startCommand matches a command that starts a node, and captures its variables and its program.
 	startCommand = regexp.MustCompile(`(?m)^(NODE_ID=\S+(?:[\s\\]+\w+=\S+)*) (go run \S+|\./\S+)`)
-	makeCommand  = regexp.MustCompile(`(?m)^make .*`)
 )
 
 // A newcomer types the commands of the manual into a shell.
 type newcomer struct {
-	home string // the directory in which the shell has started; it was empty then
-	dir  string // the shell's current directory
-	bin  string // GOBIN
-	env  []string
+	dir    string // the shell's current directory
+	bin    string // GOBIN
+	commit string // the hash of the branch main
+	env    []string
 }
 
-// newNewcomer returns a newcomer in an empty directory. Cloning ClusterKit there yields a copy of this working tree,
-// with its uncommitted changes.
+// newNewcomer returns a newcomer in an empty directory, with an empty module cache. Git redirects ClusterKit's URL to a
+// local repository, whose branch main is this working tree with its uncommitted changes. It refuses remote URLs.
 func newNewcomer(t *testing.T) *newcomer {
 	t.Helper()
-	flags, err := exec.CommandContext(t.Context(), "go", "env", "GOFLAGS").Output() // "go env -w" may have set them.
-	if err != nil {
-		t.Fatal(err)
-	}
 	origin := filepath.ToSlash(t.TempDir())
-	user := &newcomer{home: t.TempDir(), dir: ".", bin: t.TempDir()}
-	user.env = append(os.Environ(),
+	user := &newcomer{dir: ".", bin: t.TempDir(), env: os.Environ()}
+	user.run(t, "go list -test all >/dev/null") // adds what "go mod tidy" needs to the real module cache, only once
+	setting := func(name string) string { return user.output(t, "go env "+name) } // "go env -w" may have set it.
+
+	// The real module cache serves the dependencies that it has, and Go has verified those. It also answers which
+	// versions exist, so "go get" does not look for retractions in a newer raft.
+	proxies := append([]string{fileURL(setting("GOMODCACHE")) + "/cache/download"}, slices.DeleteFunc(
+		regexp.MustCompile(`[,|]`).Split(setting("GOPROXY"), -1),
+		func(proxy string) bool { return proxy == "direct" })...)
+	user.env = append(user.env,
 		"GOBIN="+user.bin,
+		"GOMODCACHE="+t.TempDir(),
+		"GOPROXY="+strings.Join(proxies, ","),
+		"GOSUMDB=off",
+		"GOPRIVATE="+modulePath,
+		"GONOPROXY="+modulePath, // The user's own value would override GOPRIVATE.
+		"GOWORK=off",
 		"CGO_ENABLED=0", // shares the build cache of make test
-		"GOFLAGS="+strings.TrimSpace(string(flags))+" -ldflags=-w", // links faster
+		// These flags share the build cache between module caches, let the test delete its own, and link faster.
+		"GOFLAGS="+setting("GOFLAGS")+" -trimpath -modcacherw -ldflags=-w",
 		"GIT_CONFIG_GLOBAL=/dev/null",
-		"GIT_CONFIG_COUNT=1",
-		"GIT_CONFIG_KEY_0=url."+origin+".insteadOf",
-		"GIT_CONFIG_VALUE_0=https://"+modulePath,
+		"GIT_CONFIG_COUNT=3",
+		"GIT_CONFIG_KEY_0=url."+fileURL(origin)+".insteadOf", "GIT_CONFIG_VALUE_0=https://"+modulePath,
+		"GIT_CONFIG_KEY_1=protocol.allow", "GIT_CONFIG_VALUE_1=never",
+		"GIT_CONFIG_KEY_2=protocol.file.allow", "GIT_CONFIG_VALUE_2=always",
 	)
-	user.run(t, fmt.Sprintf(`
-		git init -q --bare %[1]q
-		export GIT_DIR=%[1]q GIT_WORK_TREE=. GIT_INDEX_FILE=%[1]q/index
-		git add -A
-		git -c user.name=test -c user.email=test@example.com commit -q -m "the working tree"`, origin))
-	user.dir = user.home
+	user.commit = user.output(t, fmt.Sprintf("scripts/origin.sh %[1]q && git -C %[1]q rev-parse main", origin))
+	user.dir = t.TempDir()
 	return user
+}
+
+func fileURL(path string) string {
+	return "file:///" + strings.TrimPrefix(filepath.ToSlash(path), "/")
+}
+
+// output runs a script, and returns its standard output without the surrounding space.
+func (u *newcomer) output(t *testing.T, script string) string {
+	t.Helper()
+	script = strings.ReplaceAll(script, " && ", "\n") // With -e, bash ignores a failure on the left of &&.
+	var trace strings.Builder
+	cmd := exec.CommandContext(t.Context(), "bash", "-exc", script)
+	cmd.Dir, cmd.Env, cmd.Stderr = u.dir, u.env, &trace
+	output, err := cmd.Output()
+	if err != nil {
+		t.Fatalf("the last of these commands failed: %v\n%s", err, &trace)
+	}
+	return strings.TrimSpace(string(output))
 }
 
 // run runs a script, and stays in the directory in which it ends. The first command that fails ends the test.
 func (u *newcomer) run(t *testing.T, script string) {
 	t.Helper()
-	script = strings.ReplaceAll(script, " && ", "\n") // With -e, bash ignores a failure on the left of &&.
-	var trace strings.Builder
 	// Only the last directory reaches the standard output. On Windows, pwd needs -W to print a native path.
-	cmd := exec.CommandContext(t.Context(), "bash", "-exc", "exec 3>&1 >&2\n"+script+"\n(pwd -W || pwd) >&3")
-	cmd.Dir, cmd.Env, cmd.Stderr = u.dir, u.env, &trace
-	dir, err := cmd.Output()
-	if err != nil {
-		t.Fatalf("the last of these commands failed: %v\n%s", err, &trace)
-	}
-	u.dir = strings.TrimSpace(string(dir))
+	u.dir = u.output(t, "exec 3>&1 >&2\n"+script+"\n(pwd -W || pwd) >&3")
 }
 
 func (u *newcomer) save(t *testing.T, name, content string) {
@@ -80,11 +98,14 @@ func (u *newcomer) save(t *testing.T, name, content string) {
 }
 
 // follow runs the commands of a page and saves its files, until the page starts nodes. It returns their binary and the
-// variables of each. It omits the targets of make, which install nothing and would run the tests again.
+// variables of each. It omits a block that starts with "git clone", which is an alternative to the one before it.
 func (u *newcomer) follow(t *testing.T, page string) (binary string, variables []string) {
 	t.Helper()
 	for _, match := range instruction.FindAllStringSubmatch(readText(t, page), -1) {
-		commands, name, content := makeCommand.ReplaceAllString(match[1], ""), match[2], match[3]
+		commands, name, content := match[1], match[2], match[3]
+		if strings.HasPrefix(commands, "git clone ") {
+			continue
+		}
 		if name != "" {
 			u.save(t, name, content)
 			continue
@@ -111,14 +132,46 @@ func (u *newcomer) binaryOf(t *testing.T, command string) string {
 	return filepath.Join(u.dir, command)
 }
 
-// Until the changelog has a release, no module proxy has this code.
-func TestInstall_NoPageFetchesAMissingRelease(t *testing.T) {
+// checkFetched checks that the current module has the newcomer's commit of each module, and no replacement for it.
+func (u *newcomer) checkFetched(t *testing.T, modules ...string) {
+	t.Helper()
+	for _, module := range modules {
+		got := u.output(t, "go list -m "+module)
+		if !regexp.MustCompile(`^\S+ v0\.0\.0-\d+-` + u.commit[:12] + `$`).MatchString(got) {
+			t.Errorf("the module uses %s, want commit %s without a tag or a replacement", got, u.commit)
+		}
+	}
+}
+
+// checkRaft checks that the current module has selected the version of raft that the library requires.
+func (u *newcomer) checkRaft(t *testing.T) {
+	t.Helper()
+	got := u.output(t, "go list -m github.com/hashicorp/raft")
+	if !strings.Contains(readText(t, "go.mod"), "\t"+got+"\n") {
+		t.Errorf("the module has selected %s, but go.mod requires another version", got)
+	}
+}
+
+// checkNestedModules checks that the current module can add the published nested modules by the commit's hash. Their
+// replace directives do not apply here, so each must require a version of the library that exists without a tag.
+func (u *newcomer) checkNestedModules(t *testing.T) {
+	t.Helper()
+	modules := []string{modulePath, modulePath + "/adapters", modulePath + "/examples"}
+	u.run(t, fmt.Sprintf("go get %s@%s", strings.Join(modules, "@"+u.commit+" "), u.commit))
+	u.checkFetched(t, modules...)
+	u.checkRaft(t)
+}
+
+// Without a version, Go takes the latest tag, or a commit that a proxy has cached. With -u, it upgrades raft.
+func TestInstall_PagesNameACommit(t *testing.T) {
 	t.Parallel()
-	released := regexp.MustCompile(`(?m)^## \d`).MatchString(readText(t, "CHANGELOG.md"))
-	fetch := regexp.MustCompile(`go (get|install|run) (-\S+ )*` + regexp.QuoteMeta(modulePath) + `\S*`)
+	fetch := regexp.MustCompile("go (?:get|install|run) [^`\n#]*" + regexp.QuoteMeta(modulePath) + "[^`\n#]*")
+	atCommit := regexp.MustCompile(`^go \w+( \S+@(main|COMMIT|[0-9a-f]{8,40}))+ *$`)
 	for _, page := range markdownPages(t) {
-		if command := fetch.FindString(readText(t, page)); command != "" && !released {
-			t.Errorf("%s says %q, but nothing is released: link to docs/getting-started.md#install", page, command)
+		for _, command := range fetch.FindAllString(readText(t, page), -1) {
+			if !atCommit.MatchString(command) {
+				t.Errorf("%s says %q: use no flags, and end each path with @main or a commit", page, command)
+			}
 		}
 	}
 }

@@ -41,6 +41,9 @@ func TestReadme_ValueSurvivesAKill(t *testing.T) {
 		t.Fatal("README.md lacks the three commands that start its program, or the response to a read after kill -9")
 	}
 	user.run(t, `"$GOBIN/clusterkit" version`)
+	user.checkFetched(t, modulePath)
+	user.checkRaft(t)
+	user.checkNestedModules(t)
 
 	for name, commands := range map[string][]string{"readme": readmeCommands, "original": originalCommands} {
 		t.Run(name, func(t *testing.T) {

@@ -17,8 +17,6 @@ import (
 	"regexp"
 	"strings"
 	"testing"
-
-	"github.com/skshohagmiah/clusterkit"
 )
 
 const modulePath = "github.com/skshohagmiah/clusterkit"
@@ -55,17 +53,6 @@ func TestModules_RequireSameVersions(t *testing.T) {
 				t.Errorf("%s requires %s %s, but another module requires %s", file, path, version, other)
 			}
 			versions[path] = version
-		}
-	}
-}
-
-// Users ignore the replace directive of a published module, so the module must require a version that exists.
-func TestModules_RequireThisRelease(t *testing.T) {
-	t.Parallel()
-	const requirement = modulePath + " v" + clusterkit.Version + "\n"
-	for _, file := range []string{"adapters/go.mod", "examples/go.mod"} {
-		if !strings.Contains(readText(t, file), requirement) {
-			t.Errorf("%s does not require %s", file, requirement)
 		}
 	}
 }
