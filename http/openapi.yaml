@@ -1368,7 +1368,7 @@ components:
       description: One thing that is wrong with the cluster. The texts may change between releases.
       required: [kind, severity, subject, message, advice]
       properties:
-        kind: {type: string, description: Such as node_down. The Go type topology.ProblemKind lists all kinds.}
+        kind: {type: string, description: Such as node_down or topology_differs. The Go type topology.ProblemKind lists all kinds.}
         severity: {enum: [warning, degraded, critical]}
         subject:
           type: object

@@ -28,6 +28,7 @@ type stateMachine struct {
 	configIndex atomic.Uint64     // index of the newest configuration since the last Restore
 	changed     wakeup.Set        // signaled when the topology, the voters or the leader change
 	compaction  compactionTrigger // bytes applied since the newest snapshot
+	recent      atomic.Value      // a recentTopologies, once an entry has been applied
 }
 
 var _ raft.ConfigurationStore = (*stateMachine)(nil)
@@ -63,6 +64,7 @@ func (m *stateMachine) Apply(entry *raft.Log) any {
 		m.health.Fail(err)
 		return err
 	}
+	m.remember(entry.Index, next)
 	m.publish(next)
 	m.compaction.add(len(entry.Data))
 	return fsm.Result{Index: entry.Index, Outcomes: outcomes}

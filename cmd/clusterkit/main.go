@@ -97,6 +97,8 @@ type cli struct {
 		Promote promoteCmd `cmd:"" help:"Force a node to become primary of offline partitions. May lose data."`
 		Inspect inspectCmd `cmd:"" help:"Show the Raft state in the data directory of a stopped node."`
 		Recover recoverCmd `cmd:"" help:"Recover a cluster that has permanently lost its Raft quorum."`
+
+		RepairTopology repairTopologyCmd `cmd:"" help:"Give a stopped node the topology of another, and keep its data."`
 	} `embed:"" group:"Recover from a failure"`
 
 	Security struct {

@@ -60,7 +60,9 @@ groups:
       # role moves to the next node, or one problem turns into another.
       - alert: ClusterKitCritical
         expr: |
-          max_over_time(job_kind_name_severity:clusterkit_problems:max{severity="critical"}[1m])
+          max_over_time(
+            job_kind_name_severity:clusterkit_problems:max{severity="critical", kind!="topology_differs"}[1m]
+          )
           and on (job) count_over_time(
             group by (job) (job_kind_name_severity:clusterkit_problems:max{severity="critical"})[2m:15s]
           ) > 4
@@ -69,6 +71,16 @@ groups:
           summary: "{{ $labels.job }} has the problem {{ $labels.kind }}{{ with $labels.name }} in {{ . }}{{ end }}"
           description: "clusterkit status names the nodes and the partitions, and says what to do."
           runbook_url: https://github.com/skshohagmiah/clusterkit/blob/main/docs/problems.md#{{$labels.kind}}
+
+      # This problem is never a passing state, so it pages at once, and also if it has cost the cluster its quorum. The
+      # page stays open while the repair stops one node after the other.
+      - alert: ClusterKitTopologyDiffers
+        expr: group by (job) (max_over_time(clusterkit_problems{kind="topology_differs"}[5m]) > 0)
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $labels.job }}: the nodes have different topologies"
+          description: "Stop any rollout. clusterkit status names the nodes, and says how to repair them."
+          runbook_url: https://github.com/skshohagmiah/clusterkit/blob/main/docs/problems.md#topology_differs
 
       # The problem has lasted for ten of the last 20 minutes, so a job that sometimes succeeds counts too.
       - alert: ClusterKitDegraded

@@ -50,6 +50,34 @@ tests:
       - {eval_time: 9m, expr: *firing, exp_samples: [{labels: '{alertname="ClusterKitDown"}', value: 1}]}
       - {eval_time: 10m, expr: *firing}
 
+  - name: different topologies page once, and until the repair has ended
+    interval: 1m
+    input_series:
+      - {series: 'clusterkit_build_info{job="kv", instance="a"}', values: '1x200'}
+      - series: 'clusterkit_problems{job="kv", instance="a", kind="topology_differs", severity="critical"}'
+        values: '_x2 1x4 stale _ 1x2 stale'
+      - series: 'clusterkit_problems{job="kv", instance="b", kind="topology_differs", severity="critical"}'
+        values: '_x2 1x4 stale'
+    promql_expr_test:
+      - {eval_time: 1m, expr: *firing}
+      - {eval_time: 2m, expr: *firing, exp_samples: &differs [{labels: '{alertname="ClusterKitTopologyDiffers"}', value: 1}]}
+      - {eval_time: 6m, expr: *firing, exp_samples: *differs}
+      - {eval_time: 8m, expr: *firing, exp_samples: *differs}
+      - {eval_time: 17m, expr: *firing}
+
+  - name: different topologies page without a quorum too
+    interval: 1m
+    input_series:
+      - {series: 'clusterkit_build_info{job="kv", instance="a"}', values: '1x200'}
+      - {series: 'clusterkit_problems{job="kv", instance="a", kind="no_quorum", severity="critical"}', values: '1x9'}
+      - {series: 'clusterkit_problems{job="kv", instance="a", kind="topology_differs", severity="critical"}', values: '1x9'}
+    promql_expr_test:
+      - eval_time: 3m
+        expr: *firing
+        exp_samples:
+          - {labels: '{alertname="ClusterKitDown"}', value: 1}
+          - {labels: '{alertname="ClusterKitTopologyDiffers"}', value: 1}
+
   - name: the tickets for a dead node resolve when the quorum goes
     interval: 1m
     input_series:

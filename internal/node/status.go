@@ -100,7 +100,7 @@ func (n *Node) Observations() health.Observations {
 	seen := health.Observations{
 		Node: n.ID(), NoQuorum: !n.member.hasQuorum(), Recovering: n.isRecovering(),
 		Disconnected: n.Connections.Disconnected(), ExpectsCalls: n.Readiness.ExpectsCalls(),
-		AwaitsSuccessor: n.awaitsSuccessor.Load(),
+		AwaitsSuccessor: n.awaitsSuccessor.Load(), Fork: n.member.fork(),
 	}
 	if seen.NoQuorum {
 		seen.NoQuorumCause = n.Readiness.ExplainNoQuorum()

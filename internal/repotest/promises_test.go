@@ -10,7 +10,10 @@ import (
 var guarantees = map[string][]string{
 	"A partition has at most one primary at any instant.": {"TestHistories_RandomFaults"},
 	"a new primary has every acknowledged write.":         {"TestElection_NeverLosesAWriteSilently"},
-	"The nodes agree on one history of the topology":      {"TestRaftHistories"},
+	"The nodes agree on one history of the topology": {
+		"TestRaftHistories", "TestTopologyDiffers_IsReportedAndRepaired", "TestTopologyDiffers_IsFoundInABusyCluster",
+		"TestChecksum_IsTheSameAfterSnapshotsAndRecoveries", "TestChecksum_NeverChanges",
+	},
 	"An acknowledged write is on the disk of every in-sync replica": {
 		"TestElection_NeverLosesAWriteSilently", "TestPowerFailure_EachReplicaRebuildsFromItsOwnDisk",
 	},

@@ -133,7 +133,7 @@ type Node struct {
 	StateIndex uint64 `json:",omitempty"`
 	// Since is the time of that change in Unix milliseconds, by the leader's wall clock. Use it only for display and
 	// for approximate durations.
-	Since int64 `json:",omitempty"`
+	Since int64 `json:",omitempty" checksum:"-"`
 	// Newcomer marks a node that has started empty, because its data directory is new or its data is volatile. Its
 	// readiness may still be waiting for copies, so the planner starts them without its usual delays. See
 	// [Topology.LacksRedundancy] and [Topology.SettledNewcomers].

@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
+	"math"
 	"os"
 	"path/filepath"
 	"strings"
@@ -25,11 +26,30 @@ type State struct {
 	Topology            *topology.Topology // the state after LastIndex
 	Configuration       raft.Configuration // the newest Raft configuration
 	SkippedSnapshots    []string           // one message for each unusable snapshot
+
+	snapshot raft.SnapshotMeta // the newest usable snapshot, or zero
 }
 
 // readState reads the newest usable snapshot and replays the entries after it. It changes no file. The log must not
 // be open. It returns an error if the DataDir is corrupt or has no cluster state.
-func readState(id *disk.Identity) (_ State, err error) {
+func readState(id *disk.Identity) (State, error) {
+	state, err := readStateUpTo(id, math.MaxUint64)
+	identityClusterID, dir := id.ClusterID(), id.Dir()
+	switch {
+	case err != nil:
+		return State{}, err
+	case state.LastIndex == 0 || !state.Topology.Bootstrapped():
+		return State{}, noStateError(dir)
+	case identityClusterID != "" && identityClusterID != state.Topology.ClusterID:
+		return State{}, fmt.Errorf("raftstore: %s names cluster %s, but %s belongs to cluster %s: "+
+			"one file was replaced: restore the DataDir from one copy", filepath.Join(dir, disk.IdentityFile),
+			identityClusterID, filepath.Join(dir, disk.LogFile), state.Topology.ClusterID)
+	}
+	return state, nil
+}
+
+// readStateUpTo is like readState, but replays no entry after the index limit, and accepts an empty result.
+func readStateUpTo(id *disk.Identity, limit uint64) (_ State, err error) {
 	dir := id.Dir()
 	path := filepath.Join(dir, disk.LogFile)
 	snapshots := filepath.Join(dir, disk.SnapshotDir)
@@ -51,7 +71,7 @@ func readState(id *disk.Identity) (_ State, err error) {
 			return State{}, err
 		}
 	}
-	if err := state.replay(logs); err != nil {
+	if err := state.replay(logs, limit); err != nil {
 		return State{}, err
 	}
 	if err := disk.VerifyCoverage(state.SnapshotIndex, logs); err != nil {
@@ -61,15 +81,6 @@ func readState(id *disk.Identity) (_ State, err error) {
 	state.Term, err = logs.Term()
 	if err != nil {
 		return State{}, err
-	}
-	identityClusterID := id.ClusterID()
-	switch {
-	case state.LastIndex == 0 || !state.Topology.Bootstrapped():
-		return State{}, noStateError(dir)
-	case identityClusterID != "" && identityClusterID != state.Topology.ClusterID:
-		return State{}, fmt.Errorf("raftstore: %s names cluster %s, but %s belongs to cluster %s: "+
-			"one file was replaced: restore the DataDir from one copy",
-			filepath.Join(dir, disk.IdentityFile), identityClusterID, path, state.Topology.ClusterID)
 	}
 	return state, nil
 }
@@ -87,18 +98,18 @@ func (s *State) restoreSnapshot(snaps *disk.Snapshots) error {
 	}
 	s.Topology = scan.Topology
 	s.Configuration = scan.Meta.Configuration
-	s.SnapshotIndex = scan.Meta.Index
+	s.SnapshotIndex, s.snapshot = scan.Meta.Index, scan.Meta
 	s.LastIndex, s.LastTerm = scan.Meta.Index, scan.Meta.Term
 	return nil
 }
 
-// replay applies the entries that continue the snapshot.
-func (s *State) replay(logs *disk.Log) error {
+// replay applies the entries that continue the snapshot, up to the index limit.
+func (s *State) replay(logs *disk.Log, limit uint64) error {
 	last, err := logs.LastIndex()
 	if err != nil {
 		return err
 	}
-	for index := s.SnapshotIndex + 1; index <= last; index++ {
+	for index := s.SnapshotIndex + 1; index <= min(last, limit); index++ {
 		var entry raft.Log
 		err := logs.ReadEntry(index, &entry)
 		if errors.Is(err, raft.ErrLogNotFound) {
@@ -138,30 +149,7 @@ func noStateError(dir string) error {
 
 // ReplaceLog writes a snapshot of t with the indexes, term and configuration in meta. It then empties the log, so that
 // no older configuration remains in it. meta.Index must exceed the log's last index, and the log must not be open.
-func ReplaceLog(id *disk.Identity, meta raft.SnapshotMeta, t *topology.Topology) (err error) {
-	snapshot, err := fsm.EncodeSnapshot(t)
-	if err != nil {
-		return fmt.Errorf("raftstore: write snapshot: %w", err)
-	}
-	logs, err := disk.OpenLogForRecovery(id)
-	if err != nil {
-		return err
-	}
-	defer func() { err = errors.Join(err, logs.Close()) }()
-	snaps, err := disk.NewSnapshots(logs, logs, hclog.NewNullLogger())
-	if err != nil {
-		return err
-	}
-	// Create needs a transport only to encode addresses in a legacy metadata field.
-	_, addressEncoder := raft.NewInmemTransport("")
-	sink, err := snaps.Create(raft.SnapshotVersionMax, meta.Index, meta.Term, meta.Configuration,
-		meta.ConfigurationIndex, addressEncoder)
-	if err != nil {
-		return err
-	}
-	if _, err := sink.Write(snapshot); err != nil {
-		_ = sink.Cancel() // Its error would hide the original one.
-		return fmt.Errorf("raftstore: write snapshot: %w", err)
-	}
-	return sink.Close() // It deletes the entries, because the snapshot ends after them.
+func ReplaceLog(id *disk.Identity, meta raft.SnapshotMeta, t *topology.Topology) error {
+	_, err := writeSnapshot(id, meta, t) // It deletes the entries, because the snapshot ends after them.
+	return err
 }

@@ -31,10 +31,10 @@ func Of(t *topology.Topology, seen Observations) public.Health {
 	if seen.NoQuorum || isUnconfirmed {
 		// The problems in t may have ended long ago, and following their advice would need a quorum.
 		states := map[topology.PartitionState]int{topology.StateUnknown: len(t.Partitions)}
-		return summarize(states, noQuorum(seen))
+		return summarize(states, noQuorum(seen), topologyDiffers(seen))
 	}
 	// Causes precede their effects. For example, a state machine that has stopped leaves the in-sync set.
-	health := summarize(countStates(t),
+	health := summarize(countStates(t), topologyDiffers(seen),
 		downNodes(t), suspendedNodes(t), crashLoops(t), recovering(seen), serviceProblems(t, seen),
 		Offline(t), missingReplicas(t), unreliableData(t), faultyReplicas(t), noRoom(t), lowSpace(t),
 		blockedLeaves(t, seen), unfinishedRestore(t), paused(t), onlyForwards(t), fewVoters(t),

@@ -28,6 +28,8 @@ type Observations struct {
 	LeavesStalledFor time.Duration
 	// AwaitsSuccessor means that it must leave, but is only cordoned, because no node that stays is active.
 	AwaitsSuccessor bool
+	// Fork is the result of [FindFork] in a recent comparison of the nodes.
+	Fork string
 	// BuildWarnings has the risks of its own build. Only GET /status also finds those of the other nodes.
 	BuildWarnings []public.Problem
 	Measurements
@@ -49,6 +51,18 @@ func noQuorum(seen Observations) []public.Problem {
 		Kind: public.ProblemNoQuorum, Severity: public.SeverityCritical, Subject: public.Subject{Node: seen.Node},
 		Message: "this node cannot confirm the state of the cluster",
 		Advice:  cmp.Or(seen.NoQuorumCause, "ask another node"),
+	}}
+}
+
+func topologyDiffers(seen Observations) []public.Problem {
+	if seen.Fork == "" {
+		return nil
+	}
+	return []public.Problem{{
+		Kind: public.ProblemTopologyDiffers, Severity: public.SeverityCritical,
+		Message: "the nodes have different topologies (" + seen.Fork + ")",
+		Advice: "run one build on all nodes; then stop one wrong node at a time, usually of the minority, run " +
+			"clusterkit repair-topology --data-dir DIR --from COPY with a right node's Raft files, and start it",
 	}}
 }
 

@@ -44,6 +44,14 @@ const (
 // mutations are the known defects. Their cells are part of the short run, so CI finds them too.
 var mutations = []mutation{
 	{
+		defect: "the result of an entry depends on the node that applies it",
+		edits: []edit{{
+			"raftstore/fsm.go", "	m.remember(entry.Index, next)",
+			"	next = new(*next)\n	next.PublishedRestore = m.logPath\n	m.remember(entry.Index, next)",
+		}},
+		cell: "tables/kill-leader/3-nodes", symptom: "a node has reported the problem topology_differs",
+	},
+	{
 		defect: "a node waits for a stalled log",
 		edits:  []edit{{"internal/util/guard/queue.go", "time.After(callTimeout)", "time.After(time.Second)"}},
 		cell:   "tables/stalled-log-hang/3-nodes", symptom: "a caller waits at most 10 ms",

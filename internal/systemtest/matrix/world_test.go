@@ -167,6 +167,7 @@ func (w *world) play(e event) {
 	}
 	checkArchiver()
 	w.feature.check(w)
+	w.expectOneTopology()
 	if running := w.cluster.Running(); len(running) != w.size {
 		w.fatalf("the nodes %v run after the event, want %d nodes", running, w.size)
 	}
@@ -324,12 +325,16 @@ func (w *world) must(what string, err error) {
 type logBuffer struct {
 	mu    sync.Mutex
 	lines []string
+	fork  atomic.Pointer[string] // the first line that reports different topologies; take leaves it
 }
 
 func (b *logBuffer) Write(line []byte) (int, error) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	b.lines = append(b.lines, string(line))
+	if bytes.Contains(line, []byte(" fork=")) {
+		b.fork.CompareAndSwap(nil, new(string(line)))
+	}
 	return len(line), nil
 }
 

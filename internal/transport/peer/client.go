@@ -85,6 +85,15 @@ func (c *Client) WaitVersion(ctx context.Context, addr string, version uint64) e
 	return c.call(ctx, addr, methodWait, version, nil)
 }
 
+// methodCompare is unknown to release 0.1.0, which responds with topology.ErrInvalid.
+const methodCompare = "compare"
+
+// Compare returns the checksums of the node at addr. See Handler.Compare.
+func (c *Client) Compare(ctx context.Context, addr, fork string) (sums topology.Checksums, err error) {
+	err = c.call(ctx, addr, methodCompare, fork, &sums)
+	return sums, err
+}
+
 // paddingBytes exceeds the payload of one packet, so that a padded request fails on a path that drops
 // full-size packets (an MTU black hole).
 const paddingBytes = 1500

@@ -56,6 +56,8 @@ func TestCalls_MatchTheGoldenFiles(t *testing.T) {
 	golden.JSON(t, "testdata/v18-result.json", fsm.Result{
 		Index: 9, Outcomes: []fsm.Outcome{{}, {Kind: fsm.OutcomeInvalid, Reason: "no such node"}},
 	})
+	golden.Constants(t, "testdata/v18-compare.golden", "client.go", "method")
+	golden.JSON(t, "testdata/v18-checksums.json", topology.Checksums{767: 1 << 63, 1030: 7})
 	golden.JSON(t, "testdata/v18-serving.json", ServingRequest{Version: 9, Partitions: []int{0, 5}})
 	golden.JSON(t, "testdata/v18-failover.json", failover.ID{Node: "node-3", Version: 9})
 	golden.Constants(t, "testdata/v18-origins.golden", "../../status/failover/failover.go", "Origin")

@@ -47,6 +47,7 @@ func (h *recordingHandler) Crash(context.Context, topology.CrashReport) error { 
 func (h *recordingHandler) WaitVersion(context.Context, uint64) error         { return nil }
 func (h *recordingHandler) TakeLoad() load.Sample                             { return load.Sample{} }
 func (h *recordingHandler) LoadSummary() (*load.Summary, error)               { return &load.Summary{}, nil }
+func (h *recordingHandler) Compare(string) topology.Checksums                 { return nil }
 func (h *recordingHandler) Identity() Identity                                { return Identity{NodeID: "node-1"} }
 
 // FuzzPreamble checks that the port accepts a stream exactly when its preamble has a known kind,

@@ -96,6 +96,8 @@ type Handler interface {
 	// LoadSummary describes the load of the cluster. It returns topology.ErrUnavailable unless this node is the leader
 	// and has measured the load.
 	LoadSummary() (*load.Summary, error)
+	// Compare returns the checksums of this node's topology. fork describes what the caller has found, or is "".
+	Compare(fork string) topology.Checksums
 	// Identity returns this node's identity.
 	Identity() Identity
 }

@@ -125,6 +125,8 @@ func (s *Server) dispatch(ctx context.Context, r callRequest) (any, error) {
 		return withArgument(r, func(id failover.ID) (any, error) { return h.FailoverTiming(ctx, id) })
 	case methodIdentity:
 		return withArgument(r, s.identity)
+	case methodCompare:
+		return withArgument(r, func(fork string) (any, error) { return h.Compare(fork), nil })
 	case methodLoad:
 		return h.TakeLoad(), nil
 	case methodSummary:
