@@ -12,6 +12,7 @@ import (
 
 	"github.com/skshohagmiah/clusterkit/internal/topology"
 	"github.com/skshohagmiah/clusterkit/internal/util/textcheck"
+	"github.com/skshohagmiah/clusterkit/internal/version"
 )
 
 // The catalog
@@ -170,9 +171,17 @@ func (d *draft) recordTable(name string, format topology.TableFormat, options to
 		table = *old
 	}
 	table.Format = table.Format.Merge(format)
-	if old == nil || !reflect.DeepEqual(old, &table) {
+	if old == nil || !d.isSameTable(*old, table) {
 		d.putTable(&table)
 	}
+}
+
+// isSameTable reports whether replacing a with b would change nothing.
+func (d *draft) isSameTable(a, b topology.Table) bool {
+	if d.next.ClusterVersion == version.MigratedCluster && len(a.Format.Kinds)+len(b.Format.Kinds) == 0 {
+		b.Format.Kinds = a.Format.Kinds // That version took an empty map for a nil one.
+	}
+	return reflect.DeepEqual(a, b)
 }
 
 // formatID returns a value for Table.FormatID.
@@ -225,7 +234,7 @@ func (c AlterTable) apply(d *draft) Outcome {
 		}
 		table.Version = *c.Version
 	}
-	if reflect.DeepEqual(old, &table) {
+	if d.isSameTable(*old, table) {
 		return unchanged("the table already has these options")
 	}
 	d.putTable(&table)

@@ -26,3 +26,17 @@ func TestCheckClusterVersion_GivesTheFixThatSuitsTheCluster(t *testing.T) {
 		}
 	}
 }
+
+func TestRefusalError_ReplacesTheAdviceOfALeaderWithVersion11(t *testing.T) {
+	t.Parallel()
+	// This is the response of commit 6fd86393.
+	err := refusalError(errors.New("fsm: decode entry: it has format version 13, but ClusterKit 0.1.0 supports 11; " +
+		"use a newer release of ClusterKit"))
+	if !errors.Is(err, ErrRefused) || !errors.Is(err, topology.ErrIncompatibleVersion) ||
+		!strings.Contains(err.Error(), "stop all nodes") || strings.Contains(err.Error(), "newer release") {
+		t.Errorf("got %v, want only the advice to stop all nodes", err)
+	}
+	if err := refusalError(topology.ErrInvalid); !errors.Is(err, ErrRefused) || !errors.Is(err, topology.ErrInvalid) {
+		t.Errorf("got %v, want the leader's own reason", err)
+	}
+}
