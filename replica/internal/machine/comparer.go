@@ -73,7 +73,8 @@ func (c *comparer) dueNodes() []string {
 	r.mu.Unlock()
 	isDoubted := checks.DoubtedAt != 0 && checks.Standing.Serves()
 	isSettled := checks.Standing == verdict.Trusted && checks.ChecksumDiffers == "" && !isDoubted
-	if isSettled || !isApplying || r.partitionIn(t).Primary == "" {
+	p := r.partitionIn(t)
+	if isSettled || !isApplying || p.Primary == "" || isOut(p, r.manager.host.ID()) {
 		return nil
 	}
 	nodes := append(comparableNodes(t, r.machine.record, r.partition), r.manager.host.ID())
@@ -83,6 +84,13 @@ func (c *comparer) dueNodes() []string {
 		return nodes
 	}
 	return nil
+}
+
+// isOut reports whether the node's replica of p waits for its turn to copy. It gets no log until then, so a comparison
+// with it would only time out, and delay those that the copies before it need.
+func isOut(p *topology.Partition, node string) bool {
+	r := p.Replica(node)
+	return r != nil && r.State == topology.ReplicaOut
 }
 
 // compare makes one attempt, if that is still due.

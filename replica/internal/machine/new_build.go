@@ -127,7 +127,9 @@ func (c *comparer) surveyPeers() (survey verdict.Survey) {
 			peer.Problem = err.Error()
 		}
 		cancel()
-		survey.Add(own, peer)
+		if survey.Add(own, peer); survey.Reference != "" && isOut(t.Partitions[r.partition], survey.Reference) {
+			survey.Reference, survey.JoinsTrial, survey.LacksAnswer = "", false, true // It may yet become a learner.
+		}
 	}
 	return survey
 }
