@@ -58,7 +58,8 @@ func TestInstall_NestedModulesBuildAlone(t *testing.T) {
 		t.Run(filepath.Base(module), func(t *testing.T) {
 			t.Parallel()
 			user := newNewcomer(t)
-			user.run(t, fmt.Sprintf("go mod init app && go get %[1]s/...@%[2]s && go build %[1]s/...", module, user.commit))
+			user.run(t, "go mod init app")
+			user.run(t, fmt.Sprintf("go get %[1]s/...@%[2]s && go build %[1]s/...", module, user.commit))
 			user.checkFetched(t, module)
 			user.checkRaft(t)
 		})

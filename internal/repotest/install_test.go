@@ -35,7 +35,8 @@ func newNewcomer(t *testing.T) *newcomer {
 	t.Helper()
 	origin := filepath.ToSlash(t.TempDir())
 	user := &newcomer{dir: ".", bin: t.TempDir(), env: os.Environ()}
-	user.run(t, "go list -test all >/dev/null") // adds what "go mod tidy" needs to the real module cache, only once
+	// "go mod tidy" needs the modules that the dependencies' tests import. In the real cache, they outlast this test.
+	user.run(t, "go list -test all >/dev/null")
 	setting := func(name string) string { return user.output(t, "go env "+name) } // "go env -w" may have set it.
 
 	// The real module cache serves the dependencies that it has, and Go has verified those. It also answers which
