@@ -160,7 +160,7 @@ func (a Admin) Rebalance(ctx context.Context) error {
 
 // RaiseClusterVersion completes an upgrade: it lets the nodes use the formats of a newer cluster
 // version. This cannot be undone. Afterwards, a release that lacks the version can neither join
-// the cluster nor open a DataDir of it. "clusterkit upgrade --help" has the steps.
+// the cluster nor open a DataDir of it. docs/operations.md has the steps.
 //
 // The error is ErrConflict if a node does not support the version, even a node that is down.
 // The message names those nodes. The error is ErrInvalid if the cluster has a higher version.

@@ -28,11 +28,11 @@ func commitAndRead(c *cluster, commands ...fsm.Command) []byte {
 	return entry.Data
 }
 
-// wantFormat checks the version of an entry or snapshot. Only version 13 is plain JSON.
+// wantFormat checks the version of an entry or snapshot. Only version 15 is not plain JSON.
 func wantFormat(t *testing.T, what string, encoded []byte, want int) {
 	t.Helper()
 	got, isJSON := fsm.ClusterVersionOf(encoded), json.Valid(encoded[1:])
-	if got != want || isJSON != (want == 13) {
+	if got != want || isJSON == (want == 15) {
 		t.Errorf("%s: got version %d (JSON: %t), want version %d", what, got, isJSON, want)
 	}
 }
@@ -43,14 +43,14 @@ func TestNextBuild_UsesNewFormatOnlyAfterRaise(t *testing.T) {
 		c := newCluster(t, 3, shortLog)
 		for _, m := range c.members {
 			record := m.node()
-			record.MaxClusterVersion = 14
+			record.MaxClusterVersion = 15
 			wantFormat(t, "entry before the raise", commitAndRead(c, fsm.RegisterNode{Node: record}), 13)
 		}
 		absent := c.follower(c.leader())
 		absent.crash()
-		wantFormat(t, "the raise", commitAndRead(c, fsm.RaiseClusterVersion{To: 14}), 13)
+		wantFormat(t, "the raise", commitAndRead(c, fsm.RaiseClusterVersion{To: 15}), 13)
 		for i := range 5 {
-			wantFormat(t, "entry after the raise", commitAndRead(c, fsm.PutData{Key: fmt.Sprint(i)}), 14)
+			wantFormat(t, "entry after the raise", commitAndRead(c, fsm.PutData{Key: fmt.Sprint(i)}), 15)
 		}
 		if err := c.leader().store.raft.Snapshot().Error(); err != nil {
 			t.Fatal(err)
@@ -74,10 +74,10 @@ func TestNextBuild_UsesNewFormatOnlyAfterRaise(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		wantFormat(t, "snapshot", state, 14)
+		wantFormat(t, "snapshot", state, 15)
 		for _, m := range c.members {
-			if got := m.id.ClusterVersion(); got != 14 {
-				t.Errorf("the DataDir of %s has version %d, want 14", m.name, got)
+			if got := m.id.ClusterVersion(); got != 15 {
+				t.Errorf("the DataDir of %s has version %d, want 15", m.name, got)
 			}
 		}
 	})

@@ -106,3 +106,19 @@ func TestPlan_SkipsIncompleteSnapshotsAndDroppedTables(t *testing.T) {
 		t.Errorf("got %+v, %v", request, err)
 	}
 }
+
+func TestSummary_KnowsNoGoNamesInAnExportFromBeforeTheFirstRelease(t *testing.T) {
+	format := topology.TableFormat{Codec: "cbor", Kinds: map[string]string{"value.Plan": "string"}}
+	for snapshotClock, want := range map[time.Duration]topology.TableFormat{
+		0: format.WithUnknownGoNames(), time.Hour: format,
+	} {
+		summary := NewSummary()
+		err := summary.Add(&Chunk{
+			Clock: time.Hour, Catalog: &Catalog{Tables: []topology.Table{{Name: "users", Format: format}}},
+			Parts: []Part{{Snapshot: Snapshot{ID: 1, Count: 1, Clock: snapshotClock}, Last: true}},
+		})
+		if got := summary.Tables()[0].Format; err != nil || !reflect.DeepEqual(got, want) {
+			t.Errorf("clock %v: got %+v, %v; want %+v", snapshotClock, got, err, want)
+		}
+	}
+}

@@ -204,3 +204,21 @@ func (*recordingHandler) WaitServing(context.Context, ServingRequest) error { re
 func (*recordingHandler) FailoverTiming(context.Context, failover.ID) (failover.Timing, error) {
 	return failover.Timing{}, nil
 }
+
+func TestServer_RefusesAProposalOfVersion11(t *testing.T) {
+	t.Parallel()
+	logger := slog.New(slog.DiscardHandler)
+	p, err := Listen(Config{Network: nullNetwork{}, Addr: "h:1", ClusterID: "cluster", Logger: logger})
+	if err != nil {
+		t.Fatal(err)
+	}
+	for format, wantAccepted := range map[byte]bool{11: false, 13: true} {
+		h := &recordingHandler{}
+		body, _ := json.Marshal(proposal{Format: format, Entry: []byte(`{"commands":[]}`)})
+		response := NewServer(p, h, logger).respond(t.Context(), callRequest{Method: methodPropose, Argument: body})
+		if (len(h.entries) == 1) != wantAccepted || (response.Error == nil) != wantAccepted {
+			t.Errorf("format %d: got %+v and %d entries, want accepted: %v",
+				format, response.Error, len(h.entries), wantAccepted)
+		}
+	}
+}

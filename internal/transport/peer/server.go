@@ -106,8 +106,8 @@ func (s *Server) dispatch(ctx context.Context, r callRequest) (any, error) {
 	case methodPropose:
 		return withArgument(r, func(p proposal) (any, error) {
 			// An older format is readable for the sake of stored entries. Its sender must not take part.
-			if err := version.Cluster().Check("the proposal has cluster version", int(p.Format)); err != nil {
-				return nil, fsm.OutcomeInvalid.Errorf("%w", err)
+			if format := int(p.Format); format < version.FirstCluster {
+				return nil, fsm.OutcomeInvalid.Errorf("%s", version.ClusterRefusal("this node has version", format))
 			}
 			e, err := fsm.DecodeEntry(append([]byte{p.Format}, p.Entry...))
 			if err != nil {
