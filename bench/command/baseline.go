@@ -59,41 +59,32 @@ func buildBaseline(ctx context.Context, env *Env, root, commit, mainDir string) 
 	return buildCommit(ctx, root, hash, mainDir)
 }
 
-// buildCommit exports a commit to root/bin/baseline, replaces the files or directories in currentPaths with their
-// current contents, and builds the main package in mainDir. It returns the path of the binary.
-func buildCommit(ctx context.Context, root, hash, mainDir string, currentPaths ...string) (string, error) {
+// buildCommit exports a commit to root/bin/baseline, replaces currentDirs with their current contents, and builds
+// the main package in mainDir. It returns the path of the binary.
+func buildCommit(ctx context.Context, root, hash, mainDir string, currentDirs ...string) (string, error) {
 	dir := filepath.Join(root, "bin", "baseline", hash[:12])
-	if err := errors.Join(os.RemoveAll(dir), os.MkdirAll(filepath.Join(dir, "bin"), 0o750)); err != nil {
+	bin := filepath.Join(dir, "bin")
+	if err := errors.Join(os.RemoveAll(dir), os.MkdirAll(bin, 0o750), cluster.Export(ctx, hash, dir)); err != nil {
 		return "", err
 	}
-	archive := filepath.Join(dir, "bin", "source.tar")
-	binary := filepath.Join(dir, "bin", "bench")
-	steps := [][]string{
-		{"git", "archive", "--output", archive, hash},
-		{"tar", "-x", "-f", archive, "-C", dir},
-		{"ln", "-s", filepath.Join(root, "bin", "peers"), filepath.Join(dir, "bin")}, // the peers' servers
+	linkErr := os.Symlink(filepath.Join(root, "bin", "peers"), filepath.Join(bin, "peers")) // the peers' servers
+	if err := errors.Join(linkErr, cluster.Overlay(dir, root, currentDirs...)); err != nil {
+		return "", err
 	}
-	for _, name := range currentPaths {
-		target := filepath.Join(dir, name)
-		steps = append(steps, []string{"rm", "-rf", target}, []string{"cp", "-R", name, target})
-	}
+	binary := filepath.Join(bin, "bench")
 	// -mod=mod adds the dependencies that only the commit has. Without -trimpath, cluster.Root
 	// returns the exported tree, so the node programs are built there too.
-	steps = append(steps, []string{
-		"go", "build", "-C", filepath.Join(dir, mainDir), "-o", binary,
-		"-mod=mod", "-trimpath=false", "-buildvcs=false",
-	})
-	for _, step := range steps {
-		if _, err := runTool(ctx, root, step...); err != nil {
-			return "", fmt.Errorf("build the harness on commit %.12s: %w", hash, err)
-		}
+	_, err := runTool(ctx, filepath.Join(dir, mainDir),
+		"go", "build", "-o", binary, "-mod=mod", "-trimpath=false", "-buildvcs=false")
+	if err != nil {
+		return "", fmt.Errorf("build the harness on commit %.12s: %w", hash, err)
 	}
 	return binary, nil
 }
 
 // runTool runs a program in a directory and returns its standard output without surrounding space.
 func runTool(ctx context.Context, dir string, args ...string) (string, error) {
-	cmd := exec.CommandContext(ctx, args[0], args[1:]...) //#nosec G204 -- git, go and file tools
+	cmd := exec.CommandContext(ctx, args[0], args[1:]...) //#nosec G204 -- git and go
 	cmd.Dir = dir
 	output, err := cmd.Output()
 	if exit, ok := errors.AsType[*exec.ExitError](err); ok {

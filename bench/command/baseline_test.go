@@ -41,6 +41,7 @@ func TestBuildBaseline_UsesCurrentHarnessIfItCompiles(t *testing.T) {
 			func main() { fmt.Println(library.Version, lab.Version) }`,
 	})
 	run("git", "init")
+	t.Setenv("GIT_DIR", filepath.Join(root, ".git")) // cluster.Export would otherwise read the real checkout.
 	run("git", "add", ".")
 	run("git", "-c", "user.name=test", "-c", "user.email=test@example.com", "commit", "--no-gpg-sign", "-m", "old")
 	run("git", "rm", "bench/removed.go")

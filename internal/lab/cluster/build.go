@@ -76,7 +76,7 @@ func install(ctx context.Context, source, tag, path string) error {
 	// With a link to the previous binary, go build can skip the linker. It removes an outdated link before it writes.
 	output := filepath.Join(private, filepath.Base(path))
 	_ = os.Link(path, output) // without the link, the build only takes longer
-	if err := compile(ctx, source, tag, output); err != nil {
+	if err := compile(ctx, source, output, tagFlags(tag)...); err != nil {
 		return err
 	}
 	if isSameFile(output, path) {
@@ -92,6 +92,14 @@ func install(ctx context.Context, source, tag, path string) error {
 	return err
 }
 
+// tagFlags returns no flag for an empty tag, so that the tags of GOFLAGS apply.
+func tagFlags(tag string) []string {
+	if tag == "" {
+		return nil
+	}
+	return []string{"-tags", tag}
+}
+
 func isSameFile(a, b string) bool {
 	infoA, errA := os.Stat(a)
 	infoB, errB := os.Stat(b)
@@ -99,12 +107,10 @@ func isSameFile(a, b string) bool {
 }
 
 // compile runs go build in the directory source. It does not rewrite an up-to-date output.
-func compile(ctx context.Context, source, tag, output string) error {
+func compile(ctx context.Context, source, output string, flags ...string) error {
 	//#nosec G204 -- the caller chooses the package
 	cmd := exec.CommandContext(ctx, "go", "build", "-C", source, "-buildvcs=false", "-o", output)
-	if tag != "" {
-		cmd.Args = append(cmd.Args, "-tags", tag)
-	}
+	cmd.Args = append(cmd.Args, flags...)
 	cmd.Env = append(os.Environ(), "CGO_ENABLED=0")
 	if messages, err := cmd.CombinedOutput(); err != nil {
 		return fmt.Errorf("%w\n%s", err, messages)

@@ -11,10 +11,10 @@ import (
 	"slices"
 )
 
-// RunCLI builds CLIProgram and runs one of its commands against the node, which must not use TLS.
+// RunCLI runs a command of Node.CLI against the node, which must not use TLS.
 // stdout may be nil. The error of a failed command includes its standard error.
 func (n *Node) RunCLI(ctx context.Context, stdout io.Writer, args ...string) error {
-	program, err := Build(ctx, CLIProgram)
+	program, err := n.cliProgram(ctx)
 	if err != nil {
 		return err
 	}
@@ -32,13 +32,20 @@ func (n *Node) RunCLI(ctx context.Context, stdout io.Writer, args ...string) err
 
 // StartCLI is like RunCLI, but runs the command in the background, and appends its output to the file log.
 func (n *Node) StartCLI(ctx context.Context, log string, args ...string) (*Process, error) {
-	program, err := Build(ctx, CLIProgram)
+	program, err := n.cliProgram(ctx)
 	if err != nil {
 		return nil, err
 	}
 	p := &Process{Args: slices.Concat([]string{program}, args, n.cliFlags()), Log: log}
 	p.Setenv("CLUSTERKIT_TOKEN", n.Token())
 	return p, p.Start()
+}
+
+func (n *Node) cliProgram(ctx context.Context) (string, error) {
+	if n.CLI != "" {
+		return n.CLI, nil
+	}
+	return Build(ctx, CLIProgram)
 }
 
 func (n *Node) cliFlags() []string { return []string{"--addr", n.Addr(HTTP), "--token-in-clear"} }

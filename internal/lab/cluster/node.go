@@ -33,6 +33,8 @@ type Node struct {
 	Dir string
 	// Ports is indexed by Port.
 	Ports []int
+	// CLI is the binary that RunCLI and StartCLI run. By default they build CLIProgram.
+	CLI string
 
 	scheme       string
 	token        string
