@@ -17,25 +17,11 @@ type upgradeCmd struct {
 
 // Help implements kong.HelpProvider.
 func (*upgradeCmd) Help() string {
-	return `A patch release needs only a rollout. A minor release may also bring new formats, which the nodes use ` +
-		`only after this command, so that you can go back until then. Suppose that your cluster has version 13, ` +
-		`and that the new release supports 13 to 14:
-
- 1. Check in the changelog that the release supports the version that "clusterkit status" shows.
-
- 2. Take a backup.
-
- 3. Roll out the new build, and run it until you trust it. To go back, roll out the old one.
-
- 4. Upgrade the clients, this program, and every image from which a node can start.
-
- 5. Run "clusterkit upgrade 14". This cannot be undone.
-
-` + "If a node does not support the version, even one that is down, the command names it and exits with status 1. " +
-		"Upgrade or remove that node. With --wait, the command retries until every node supports the version.\n\n" +
-		"Afterwards, the old release can neither join the cluster nor open its data. The only way back is to " +
-		"restore the backup into a new cluster, which loses all later writes. Each minor release supports the " +
-		"highest version of the one before, so repeat these steps to cross several."
+	return "This is the last step of an upgrade, and lets the nodes use the formats of a new release. " +
+		"It cannot be undone: the old release can then neither join the cluster nor open its data. " +
+		"docs/operations.md#upgrade-clusterkit has all steps.\n\n" +
+		"If a node does not support the version, even one that is down, the command names it and exits with " +
+		"status 1. Upgrade or remove that node. With --wait, the command retries until every node supports the version."
 }
 
 // Run requests the new version.
