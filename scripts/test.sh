@@ -11,8 +11,8 @@ cd "$(dirname "$0")/.."
 quick="vet components features"
 ci="lint system race crashes+redis alerts" # crashes and redis mostly wait
 long="full matrix matrix-short-lease sequences mutations raft-histories histories store-histories engine-histories
-	race-system race-tables race-rest portable peers gin sqlite postgres cross install release-check faults upgrade soak
-	monitoring attack page browser"
+	race-system race-tables race-rest portable peers gin sqlite postgres cross install release-check faults rollout upgrade
+	soak monitoring attack page browser"
 
 # The directory of a test decides its tier. Most tests in these directories run whole clusters or compile programs,
 # like those of the other modules. All other directories of the library are in the quick tier.
@@ -250,6 +250,12 @@ step_release-check() { ## serve this checkout as a release, and use it from new 
 
 step_faults() { ## process, network and disk faults; needs root
 	make -s faults ONLY=
+}
+
+step_rollout() { ## upgrade from the last release, roll back and crash, with every feature; needs Git and HAProxy
+	need_haproxy
+	go test -count=1 -timeout 20m -run '^TestUpgrade' ./deploy/monitoring -args -haproxy haproxy -releases
+	make -s bench ARGS="rollout ${SEED:+-seed $SEED}"
 }
 
 step_upgrade() { ## upgrade a cluster under writes to a newer format (TIMING=false ignores slow writes, SEED=n)

@@ -20,8 +20,8 @@ func All(peers Peers) []command.Group {
 			footprintCommand, lookupCommand, formCommand, slowCommand, balanceCommand, scaleCommand,
 		}},
 		{Title: "Tests of the guarantees", Commands: []command.Command{
-			faults.Command, faults.SoakCommand, soakDataCommand, jepsenCommand, upgradeCommand, kubernetes.Command,
-			regressions.Command,
+			faults.Command, faults.SoakCommand, soakDataCommand, jepsenCommand, rolloutCommand, upgradeCommand,
+			kubernetes.Command, regressions.Command,
 		}},
 	}
 }

@@ -21,17 +21,18 @@ import (
 )
 
 const (
-	// nextBuildTag selects the test build of the library. It supports cluster versions 13 and 14, and encodes the Raft
-	// entries and snapshots of version 14 in a format that the normal build cannot read.
+	// nextBuildTag selects the test build of the library. It also supports nextVersion, and encodes the Raft entries
+	// and snapshots of that cluster version in a format that the normal build cannot read.
 	nextBuildTag = "clusterkit_next"
+	nextVersion  = 15
 	// upgradeTimeout limits the steps of one cluster.
 	upgradeTimeout = 10 * time.Minute
 	// maxUpgradeWait is the target for the longest write.
 	maxUpgradeWait = 250 * time.Millisecond
 	// writesPerStep is the number of writes that must be acknowledged after each step.
 	writesPerStep = 100
-	// refusalText is part of the error with which the old build refuses cluster version 14.
-	refusalText = "supports 13; use a newer release of ClusterKit"
+	// refusalFormat is part of the error with which the old build refuses a cluster version above its highest.
+	refusalFormat = " %d; use a newer release of ClusterKit"
 )
 
 var upgradeCommand = command.Command{
@@ -40,10 +41,14 @@ var upgradeCommand = command.Command{
 	Setup:   func(command.Flags) command.Run { return runUpgrades },
 }
 
-// upgrade is one cluster of three nodes that moves from this program's build to the test build.
+// upgrade is one cluster of three nodes that moves from an old build to a new one.
 type upgrade struct {
 	*command.Trial
 	oldBuild, newBuild string
+	// oldVersion and newVersion are the highest cluster versions of the builds.
+	oldVersion, newVersion int
+	// announce returns when the cluster allows the restart of a node.
+	announce func(context.Context, *cluster.Node) error
 }
 
 // upgradeStep is one action of an operator or one fault. It returns an error if the cluster responds incorrectly.
@@ -79,7 +84,10 @@ func runUpgrades(ctx context.Context, env *command.Env) error {
 	}
 	for _, steps := range upgradePlans {
 		measure := func(ctx context.Context, t *command.Trial) error {
-			u := &upgrade{Trial: t, oldBuild: oldBuild, newBuild: newBuild}
+			u := &upgrade{
+				Trial: t, oldBuild: oldBuild, newBuild: newBuild, oldVersion: nextVersion - 1, newVersion: nextVersion,
+			}
+			u.announce = u.announceOverHTTP
 			return u.runSteps(ctx, steps)
 		}
 		if err := env.WithClient(ctx, system.Table, cluster.Spec{Nodes: 3}, measure); err != nil {
@@ -151,7 +159,7 @@ func (u *upgrade) upgradeAllNodes(ctx context.Context) error {
 	if err := u.upgradeNodes(ctx, u.Nodes()); err != nil {
 		return err
 	}
-	return u.awaitVersions(ctx, 13, 14)
+	return u.awaitVersions(ctx, u.oldVersion, u.newVersion)
 }
 
 func (u *upgrade) refuseRaise(ctx context.Context) error {
@@ -160,7 +168,7 @@ func (u *upgrade) refuseRaise(ctx context.Context) error {
 	if !ok || response.Status != http.StatusConflict || !strings.Contains(string(response.Body), "by node-3 (") {
 		return fmt.Errorf("got %v, want a conflict that names node-3", err)
 	}
-	return u.awaitVersions(ctx, 13, 13)
+	return u.awaitVersions(ctx, u.oldVersion, u.oldVersion)
 }
 
 // rollBackLeader starts the old build on a log that the new build has written as the leader.
@@ -204,11 +212,11 @@ func (u *upgrade) raiseWithoutFirstNode(ctx context.Context) error {
 	if err := u.raise(ctx); err != nil {
 		return err
 	}
-	return errors.Join(u.commitEntry(ctx), u.awaitVersions(ctx, 14, 14))
+	return errors.Join(u.commitEntry(ctx), u.awaitVersions(ctx, u.newVersion, u.newVersion))
 }
 
-// refuseOldBuildOnFirstNode starts the old build on a DataDir that still has version 13. The Raft leader refuses
-// the node each time, whether or not it has a JoinAddr.
+// refuseOldBuildOnFirstNode starts the old build on a DataDir that still has the old version. The Raft leader
+// refuses the node each time, whether or not it has a JoinAddr.
 func (u *upgrade) refuseOldBuildOnFirstNode(ctx context.Context) error {
 	n := u.Nodes()[0]
 	for _, joinAddr := range []string{u.Nodes()[1].Addr(cluster.HTTP), "", ""} {
@@ -220,7 +228,7 @@ func (u *upgrade) refuseOldBuildOnFirstNode(ctx context.Context) error {
 	if err := u.start(ctx, n, u.newBuild); err != nil {
 		return err
 	}
-	return u.awaitVersions(ctx, 14, 14)
+	return u.awaitVersions(ctx, u.newVersion, u.newVersion)
 }
 
 func (u *upgrade) refuseDowngrade(ctx context.Context) error {
@@ -259,7 +267,7 @@ func (u *upgrade) killLeaderDuringRaise(ctx context.Context) error {
 	if err := u.start(ctx, leader, u.newBuild); err != nil {
 		return err
 	}
-	return u.awaitVersions(ctx, 14, 14)
+	return u.awaitVersions(ctx, u.newVersion, u.newVersion)
 }
 
 // upgradeNodes restarts those nodes that run the old build with the new build, one at a time.
@@ -282,15 +290,18 @@ func (u *upgrade) restart(ctx context.Context, n *cluster.Node, build string) er
 	return u.start(ctx, n, build)
 }
 
-// stop stops a node as docs/operations.md describes: it announces the restart until the cluster accepts it.
+// stop stops a node as docs/operations.md describes.
 func (u *upgrade) stop(ctx context.Context, n *cluster.Node) error {
-	err := cluster.Poll(ctx, "permission to restart "+n.ID, func() error {
-		return u.Cluster.Post(ctx, "/nodes/"+n.ID+"/restart-intent", map[string]string{"ttl": "5m"})
-	})
-	if err != nil {
+	if err := u.announce(ctx, n); err != nil {
 		return err
 	}
 	return n.Stop()
+}
+
+func (u *upgrade) announceOverHTTP(ctx context.Context, n *cluster.Node) error {
+	return cluster.Poll(ctx, "permission to restart "+n.ID, func() error {
+		return u.Cluster.Post(ctx, "/nodes/"+n.ID+"/restart-intent", map[string]string{"ttl": "5m"})
+	})
 }
 
 // start starts a node with the given build, and waits until the cluster can lose any node again.
@@ -317,7 +328,7 @@ func (u *upgrade) wantRefusal(ctx context.Context, n *cluster.Node) error {
 	}
 	output := strings.TrimSpace(strings.TrimPrefix(n.Output(), earlierOutput))
 	lastLine := output[strings.LastIndexByte(output, '\n')+1:]
-	if !strings.Contains(lastLine, refusalText) || strings.Contains(output, "wipe") {
+	if !strings.Contains(lastLine, fmt.Sprintf(refusalFormat, u.oldVersion)) || strings.Contains(output, "wipe") {
 		return fmt.Errorf("%s exited without a clear refusal:\n%s", n.ID, output)
 	}
 	u.Logf("%s exited: %s", n.ID, lastLine)
@@ -325,7 +336,7 @@ func (u *upgrade) wantRefusal(ctx context.Context, n *cluster.Node) error {
 }
 
 func (u *upgrade) raise(ctx context.Context) error {
-	return u.Cluster.Post(ctx, "/upgrade", map[string]int{"cluster_version": 14})
+	return u.Cluster.Post(ctx, "/upgrade", map[string]int{"cluster_version": u.newVersion})
 }
 
 // commitEntry appends an entry to the Raft log, in the format of the current cluster version.

@@ -5,14 +5,16 @@ import (
 	"errors"
 	"time"
 
+	"github.com/skshohagmiah/clusterkit"
 	"github.com/skshohagmiah/clusterkit/client"
 	"github.com/skshohagmiah/clusterkit/internal/lab/cluster"
 	"github.com/skshohagmiah/clusterkit/replica"
 )
 
-// tableClient adapts a table to cluster.Client and its optional features.
+// tableClient adapts a table to cluster.Client and its optional features. It has either a connection or a node.
 type tableClient struct {
 	connection *client.Client
+	node       *clusterkit.ClusterKit
 	table      *replica.Table[string]
 }
 
@@ -87,6 +89,9 @@ func (c tableClient) Transact(ctx context.Context, tag string, keys []string, ch
 			}
 		}
 		return err
+	}
+	if c.node != nil {
+		return markNotApplied(replica.Transact(ctx, c.node, tag, transaction))
 	}
 	return markNotApplied(replica.Transact(ctx, c.connection, tag, transaction))
 }
