@@ -4,7 +4,7 @@
 # All targets share one build cache. Only the race detector and dragonboat need cgo.
 export CGO_ENABLED := 0
 
-.PHONY: help demo test lint test-long faults jepsen kubernetes bench bench-peers compose-up compose-down clean bin/bench
+.PHONY: help demo test lint test-long fixtures faults jepsen kubernetes bench bench-peers compose-up compose-down clean bin/bench
 
 help:
 	@grep -E '^[a-z-]+:.*## ' $(MAKEFILE_LIST) | awk -F ':.*## ' '{ printf "%-14s%s\n", $$1, $$2 }'
@@ -20,6 +20,9 @@ lint: ## run the linters
 
 test-long: ## run what CI leaves out; some steps need root (ONLY=steps; ONLY=help lists them)
 	@scripts/test.sh $(or $(ONLY),long)
+
+fixtures: ## store the data that a release writes, which every later commit must open (COMMIT=hash)
+	@go run ./internal/lab/fixtures $(COMMIT)
 
 faults: bin/bench ## inject process, network and disk faults; needs root (ONLY=names, SEED=n, ARGS=-all)
 	@bin/bench faults $(if $(ONLY),-only $(ONLY)) $(if $(SEED),-seed $(SEED)) $(ARGS)

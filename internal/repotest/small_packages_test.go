@@ -31,6 +31,8 @@ var smallPackages = map[string]string{
 	"internal/util/fstree":     "tables and disaster recovery share it, and the core must not link it",
 	"ring/hashring":            "it wraps a module that the users of package ring must not link",
 
+	"internal/lab/fixtures": "it is a command",
+
 	// These confine an access.
 	"internal/transport/rawconn": "it uses unsafe, which the parsers in netutil must not",
 	"internal/util/resources":    "it lets tables store a value in a client.Client, which must not export that",
