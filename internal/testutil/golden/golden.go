@@ -15,16 +15,29 @@ import (
 	"os"
 	"path/filepath"
 	"reflect"
+	"regexp"
 	"strings"
 	"testing"
 )
 
 var update = flag.Bool("update", false, "rewrite the golden files, and create the missing ones of versioned formats")
 
+// frozenPath matches a path below testdata that starts with a version, such as v7.golden and log/v13/split, or ends
+// with one, such as identity-12.json. It also matches the fixtures of releases, and the hashes of keys.
+var frozenPath = regexp.MustCompile(
+	`(^|/)testdata/((.+/)?v\d+[-./].*|[^/]*(-|_v|version)\d+\.\w+|releases/.+|vectors\.json)$`)
+
+// IsFrozen reports whether the name of a file marks it as a sample of a stored or transmitted format.
+// A test in internal/repotest fails if a release has such a file, and it changes or disappears.
+func IsFrozen(path string) bool { return frozenPath.MatchString(filepath.ToSlash(path)) }
+
 // Check fails the test unless the file at path contains got. With -update, it writes the file first.
 // Use it for output that may change, and Format for output that must not.
 func Check(t testing.TB, path string, got []byte) {
 	t.Helper()
+	if IsFrozen(path) {
+		t.Fatalf("%s has the name of a versioned format, which -update must not rewrite: use golden.Format", path)
+	}
 	if *update {
 		write(t, path, got)
 	}
@@ -38,6 +51,9 @@ func Check(t testing.TB, path string, got []byte) {
 // the content of the file. With -update, it creates a missing file, but never changes an existing one.
 func Format(t testing.TB, path string, got []byte) []byte {
 	t.Helper()
+	if !IsFrozen(path) {
+		t.Fatalf("%s lacks a version, so a release would not freeze it: name it like testdata/v1-frames.golden", path)
+	}
 	if _, err := os.Stat(path); *update && errors.Is(err, fs.ErrNotExist) {
 		write(t, path, got)
 	}
@@ -103,16 +119,6 @@ func Constants(t testing.TB, path, source string, prefixes ...string) {
 		t.Fatalf("a constant in %s depends on another file:\n%s", source, lines)
 	}
 	Format(t, path, lines)
-}
-
-// CreateFixture stores data that a release has written. It fails the test if the file exists, because later
-// releases must open what the release wrote when it was published.
-func CreateFixture(t testing.TB, path string, data []byte) {
-	t.Helper()
-	if _, err := os.Stat(path); !errors.Is(err, fs.ErrNotExist) {
-		t.Fatalf("%s exists, and a fixture must never change: raise version.Release first", path)
-	}
-	write(t, path, data)
 }
 
 func read(t testing.TB, path string) []byte {
