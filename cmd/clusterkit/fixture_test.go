@@ -151,7 +151,8 @@ func (r fixtureReader) start() {
 
 func (r fixtureReader) checkDataDirs() {
 	r.start()
-	if got, want := r.Node(0).Snapshot().ClusterVersion, max(r.record.ClusterVersion, version.FirstCluster); got != want {
+	want := max(r.record.ClusterVersion, version.FirstCluster)
+	if got := r.Node(0).Snapshot().ClusterVersion; got != want {
 		r.t.Errorf("the cluster has version %d, want %d", got, want)
 	}
 	r.finishOperation()

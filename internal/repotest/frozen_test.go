@@ -42,7 +42,8 @@ func TestFrozenFiles_CheckCatchesEachKindOfChange(t *testing.T) {
 			}
 		}
 		runGit(t, dir, "add", ".")
-		runGit(t, dir, "-c", "user.name=test", "-c", "user.email=test@example.com", "commit", "--no-gpg-sign", "-m", "m")
+		runGit(t, dir, "-c", "user.name=test", "-c", "user.email=test@example.com",
+			"commit", "--no-gpg-sign", "-m", content)
 		return strings.TrimSpace(runGit(t, dir, "rev-parse", "HEAD"))
 	}
 	runGit(t, dir, "init")
