@@ -69,7 +69,8 @@ func TestChecksums_HaveACommonIndexIfTheVersionsDiffer(t *testing.T) {
 		leader := c.leader()
 		wrong := c.follower(leader)
 		wrong.alter(func(t *topology.Topology) { t.PrimariesFollowLoad = true })
-		result, err := leader.store.Commit(t.Context(), fsm.Entry{Commands: []fsm.Command{fsm.SetFollowLoad{Follow: true}}})
+		entry := fsm.Entry{Commands: []fsm.Command{fsm.SetFollowLoad{Follow: true}}}
+		result, err := leader.store.Commit(t.Context(), entry)
 		if err := errors.Join(err, leader.store.raft.Barrier(0).Error()); err != nil { // It skips the state machine.
 			t.Fatal(err)
 		}

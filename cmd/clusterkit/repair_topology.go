@@ -20,7 +20,8 @@ func (*repairTopologyCmd) Help() string {
     scp -r 'node-1:/var/lib/app/{identity.json,raft.db,snapshots}' copy
     clusterkit repair-topology --data-dir /var/lib/app --from copy
 
-node-1 may keep running, and need not be the leader. The command verifies the copy, and asks for a new one if that fails. Use the clusterkit of the release that the nodes run.
+node-1 may keep running, and need not be the leader. The command verifies the copy, and asks for a new one if that
+fails. Use the clusterkit of the release that the nodes run.
 
 It first saves the Raft log, the snapshots and the node identity in DIR/recover-backup-<UTC time>, and then replaces the snapshots. The node keeps its tables, its store, its vote and its later Raft entries. If the command is interrupted, run it again.`
 }

@@ -60,7 +60,9 @@ tests:
         values: '_x2 1x4 stale'
     promql_expr_test:
       - {eval_time: 1m, expr: *firing}
-      - {eval_time: 2m, expr: *firing, exp_samples: &differs [{labels: '{alertname="ClusterKitTopologyDiffers"}', value: 1}]}
+      - eval_time: 2m
+        expr: *firing
+        exp_samples: &differs [{labels: '{alertname="ClusterKitTopologyDiffers"}', value: 1}]
       - {eval_time: 6m, expr: *firing, exp_samples: *differs}
       - {eval_time: 8m, expr: *firing, exp_samples: *differs}
       - {eval_time: 17m, expr: *firing}
@@ -70,7 +72,8 @@ tests:
     input_series:
       - {series: 'clusterkit_build_info{job="kv", instance="a"}', values: '1x200'}
       - {series: 'clusterkit_problems{job="kv", instance="a", kind="no_quorum", severity="critical"}', values: '1x9'}
-      - {series: 'clusterkit_problems{job="kv", instance="a", kind="topology_differs", severity="critical"}', values: '1x9'}
+      - series: 'clusterkit_problems{job="kv", instance="a", kind="topology_differs", severity="critical"}'
+        values: '1x9'
     promql_expr_test:
       - eval_time: 3m
         expr: *firing
