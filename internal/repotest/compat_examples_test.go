@@ -17,14 +17,15 @@ import (
 // tests, which import internal packages of the library, so that no user can have copied them.
 func exampleBreaks(t *testing.T, old, current *tree, api []breakage) (breaks []breakage) {
 	t.Helper()
-	// A package that does not compile prints its import path and the errors. -gcflags=-e asks for all of them.
+	// A package that does not compile prints its import path and the errors.
 	const format = `{{.ImportPath}} {{with .Error}}{{.Err}}{{else}}{{range .DepsErrors}}{{.Err}}{{end}}{{end}}` + "\x1e"
+	const gcflags = "-gcflags=-e -N -l -dwarf=false" // Report all errors, and do not optimize.
 	compiled := 0
 	for _, module := range exampleModules(t, old.dir) {
 		dir := filepath.Join(old.dir, module)
 		w := newWorkspace(t, dir, current.dir)
 		requireVersionsOf(t, w, filepath.Join(current.dir, module))
-		list := w.command(t, "go", "list", "-e", "-export", "-gcflags=-e", "-f", format, filepath.Join(dir, "..."))
+		list := w.command(t, "go", "list", "-e", "-export", gcflags, "-f", format, filepath.Join(dir, "..."))
 		for result := range strings.SplitSeq(output(t, list), "\x1e") {
 			pkg, errs, failed := strings.Cut(strings.TrimSpace(result), " ")
 			if pkg != "" {
