@@ -52,15 +52,16 @@ func everyFeature(c *cluster.Cluster, w *watches) []feature {
 
 // verifyFeatures lets the nodes take turns, so that the checks too cross between the releases.
 func verifyFeatures(ctx context.Context, features []feature, nodes []*cluster.Node) error {
+	var errs []error
 	for i, f := range features {
 		ctx, cancel := context.WithTimeout(ctx, verifyTimeout)
 		err := f.verify(ctx, system.FeatureClient{Process: nodes[i%len(nodes)], Feature: f.calls})
 		cancel()
 		if err != nil {
-			return fmt.Errorf("%s: %w", f.name, err)
+			errs = append(errs, fmt.Errorf("%s: %w", f.name, err))
 		}
 	}
-	return nil
+	return errors.Join(errs...)
 }
 
 // sinceStart returns features whose verify checks all calls so far.
