@@ -113,13 +113,15 @@ func buildRelease(ctx context.Context, env *command.Env, release cluster.Release
 	return p, err
 }
 
-// rolloutSpec has the longest lease, so that a busy machine causes no failover. A stopping node still serves the calls
-// of those who have just seen it ready.
+// rolloutSpec has long limits, so that a busy machine does not look like a fault. A stopping node still serves the
+// calls of those who have just seen it ready.
 func rolloutSpec(env *command.Env, nodes int) (cluster.Spec, error) {
 	shared, err := env.TempDir("shared")
 	return cluster.Spec{
 		Nodes: nodes, Replicas: nodes, Partitions: rolloutPartitions,
-		Env: map[string]string{system.SharedDirVariable: shared, "MIN_LEASE": "1.5s", "WITHDRAW": "3s"},
+		Env: map[string]string{
+			system.SharedDirVariable: shared, "MIN_LEASE": "1.5s", "SLOW_STORE": "5s", "WITHDRAW": "3s",
+		},
 	}, err
 }
 

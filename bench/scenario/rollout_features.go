@@ -1,6 +1,7 @@
 package scenario
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -300,7 +301,7 @@ func caches() feature {
 		if err := errors.Join(firstErr, secondErr); err != nil {
 			return err
 		}
-		violation = errors.Join(violation, v.checkCurrent(i, first), v.checkCurrent(i, second))
+		violation = cmp.Or(violation, v.checkCurrent(i, first), v.checkCurrent(i, second))
 		if first == second { // A node that cannot reach the owner loads the value itself, and does not cache it.
 			c.reaches(reusedKey(i))
 		}

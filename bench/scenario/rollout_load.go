@@ -85,11 +85,11 @@ func (l featureLoad) awaitCalls(ctx context.Context) error {
 // awaitCrossings waits until each feature has made new calls from every process to a primary on every node. In a mixed
 // cluster, calls have then crossed from the old release to the new one, and back. A failed call ends the wait too.
 func (l featureLoad) awaitCrossings(ctx context.Context, r *rollout) error {
-	since := time.Now()
-	ownerOf, err := r.Owners(ctx)
+	ownerOf, err := r.awaitOwners(ctx)
 	if err != nil {
 		return err
 	}
+	since := time.Now()
 	var failure error
 	for _, caller := range l {
 		err := cluster.Poll(ctx, "calls of "+caller.feature.name, func() error {
@@ -113,6 +113,25 @@ func (l featureLoad) awaitCrossings(ctx context.Context, r *rollout) error {
 		}
 	}
 	return nil
+}
+
+// awaitOwners is like Owners, but waits until every partition has a primary, and every node is one. A busy machine can
+// get a node suspended for a while.
+func (r *rollout) awaitOwners(ctx context.Context) (ownerOf func(key string) *cluster.Node, err error) {
+	err = cluster.Poll(ctx, "a primary on every node", func() (err error) {
+		if ownerOf, err = r.Owners(ctx); err != nil {
+			return err
+		}
+		owners := make(map[*cluster.Node]bool)
+		for i := range reusedKeys {
+			owners[ownerOf(reusedKey(i))] = true
+		}
+		if owners[nil] || len(owners) < len(r.Nodes()) {
+			return errors.New("a node has no partition, or a partition has no primary")
+		}
+		return nil
+	})
+	return ownerOf, err
 }
 
 // stop waits for the calls in flight. It returns the number of all calls, and the failed ones.
