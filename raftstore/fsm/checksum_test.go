@@ -81,6 +81,28 @@ func compareWithRestoringNode(h *history) error {
 	return nil
 }
 
+// In a rollout, one node replays the log of an earlier release, and another restores the snapshot that it has written.
+func TestChecksum_IsTheSameForTheLogAndTheSnapshotOfARelease(t *testing.T) {
+	t.Parallel()
+	forEachReleasedHistory(t, "*", func(name string, h recordedHistory) {
+		replayed := &topology.Topology{}
+		for i, encoded := range h.Entries {
+			e, err := DecodeEntry([]byte(encoded))
+			if err != nil {
+				t.Fatal(err)
+			}
+			replayed, _ = Apply(replayed, uint64(i+1), e)
+		}
+		restored, err := DecodeSnapshot([]byte(h.Snapshot))
+		if err != nil {
+			t.Fatal(err)
+		}
+		if replayed.Checksum() != restored.Checksum() || Migrate(replayed).Checksum() != Migrate(restored).Checksum() {
+			t.Fatalf("%s: the checksums differ for this snapshot:\n%s", name, h.Snapshot)
+		}
+	})
+}
+
 func BenchmarkChecksum(b *testing.B) {
 	largest := largeTopology(b)
 	usual := *largest
