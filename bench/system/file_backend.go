@@ -74,7 +74,7 @@ func (b fileBackend) SwapBookmark(ctx context.Context, old, next string) error {
 
 // readOptionalFile returns "" if the file is absent.
 func readOptionalFile(path string) (string, error) {
-	content, err := os.ReadFile(path)
+	content, err := os.ReadFile(path) //#nosec G304 -- the harness chooses the keys
 	if errors.Is(err, fs.ErrNotExist) {
 		return "", nil
 	}

@@ -22,6 +22,7 @@ type Holding struct {
 
 // Record appends a holding of a lock or job.
 func (h Holdings) Record(name string, holding Holding) error {
+	//#nosec G304 -- the caller chooses the file
 	file, err := os.OpenFile(filepath.Join(string(h), name), os.O_CREATE|os.O_APPEND|os.O_WRONLY, 0o600)
 	if err != nil {
 		return err
@@ -33,7 +34,7 @@ func (h Holdings) Record(name string, holding Holding) error {
 // Verify returns the number of holdings of a lock or job. It is an error if the token has fallen, or if the holder has
 // changed without a higher token.
 func (h Holdings) Verify(name string) (count int, err error) {
-	content, err := os.ReadFile(filepath.Join(string(h), name))
+	content, err := os.ReadFile(filepath.Join(string(h), name)) //#nosec G304 -- the caller chooses the file
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return 0, err
 	}
