@@ -14,8 +14,10 @@ import (
 	"path/filepath"
 	"reflect"
 	"strings"
+	"sync"
 	"sync/atomic"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/klauspost/compress/zstd"
@@ -27,9 +29,6 @@ import (
 	"github.com/skshohagmiah/clusterkit/replica"
 	"github.com/skshohagmiah/clusterkit/topology"
 )
-
-// firstOpenedVersion is the first cluster version whose DataDirs open.
-const firstOpenedVersion = 11
 
 func TestFixtures_OfEachReleaseOpen(t *testing.T) {
 	t.Parallel()
@@ -63,6 +62,37 @@ func TestFixtures_OfThisTreeOpen(t *testing.T) {
 	}
 }
 
+// The power fails again and again, each time later in the start. A slow network spreads the steps over time.
+func TestFixtures_OfVersion11SurviveCrashesDuringTheMigration(t *testing.T) {
+	t.Parallel()
+	fixture, err := os.ReadFile(filepath.Join(releasesDir, "6fd86393", "crash"+fixtureSuffix))
+	mustSucceed(t, err)
+	bubble.Test(t, func(t *testing.T) {
+		r := newFixtureReader(t, fixture)
+		time.Sleep(time.Until(r.record.Written))
+		crashesAt := make(map[int]int) // by cluster version
+		for uptime := 10 * time.Millisecond; crashesAt[version.FirstCluster] < 2; uptime += uptime / 2 {
+			var start sync.WaitGroup
+			start.Go(func() { _ = r.Start(0, 1, 2) }) // The crash may interrupt it.
+			synctest.Wait()
+			for i := range 3 {
+				r.Delay(i, 10*time.Millisecond)
+			}
+			time.Sleep(uptime)
+			crashesAt[r.Node(0).Snapshot().ClusterVersion]++
+			r.Kill(0, 1, 2)
+			if start.Wait(); uptime > time.Minute {
+				t.Fatal("the cluster does not migrate")
+			}
+		}
+		if len(crashesAt) < 2 {
+			t.Error("no crash has come before the migration")
+		}
+		r.Heal()
+		r.checkDataDirs()
+	})
+}
+
 // checkFixture opens a fixture in each way that its record calls for, and returns that record.
 func checkFixture(t *testing.T, fixture []byte) (record fixtureRecord) {
 	run := func(check func(fixtureReader)) {
@@ -76,7 +106,7 @@ func checkFixture(t *testing.T, fixture []byte) (record fixtureRecord) {
 		switch {
 		case record.Stored == nil:
 			r.checkBackup()
-		case record.ClusterVersion < firstOpenedVersion:
+		case record.ClusterVersion < version.MigratedCluster:
 			r.checkRefusal()
 		case record.Restored != nil:
 			r.checkRepeatedRestore()
