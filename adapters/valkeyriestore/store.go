@@ -36,9 +36,6 @@ var _ store.Store = (*Store)(nil)
 
 // New returns a store that keeps its keys in values, and its locks in locks.
 // Several stores may share the tables. Call Close to release the store.
-//
-// Earlier versions kept their locks in a table of strings, often named "locks". A cluster that has such a table
-// refuses lock.New with the same name. Choose a new name, and stop the users of the old locks first.
 func New(values *replica.Table[[]byte], locks *lock.Table) *Store {
 	s := &Store{values: values, locks: locks}
 	s.running, s.stop = context.WithCancel(context.Background())

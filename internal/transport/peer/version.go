@@ -11,8 +11,6 @@ import (
 
 // protocolVersion is the version in the preamble of the streams that this node dials. It covers what the streams of
 // all kinds carry, except for the protocols inside an App stream.
-//
-// Only builds from before the first release speak versions 1 to 17.
 const protocolVersion = 18
 
 // protocolName names the protocol in errors.
