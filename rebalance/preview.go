@@ -88,6 +88,7 @@ func (d *dryRun) applyScenario(s topology.Scenario) error {
 			return fmt.Errorf("add: node %q already exists", n.ID)
 		}
 		n.UUID, n.Incarnation = "preview-"+n.ID, 1
+		n.MinClusterVersion, n.MaxClusterVersion = d.topo.ClusterVersion, d.topo.ClusterVersion
 		n.HasTables = d.topo.TablesEnabled()
 		// A dry run assumes that a new node runs the same program as the other owners.
 		if i := slices.IndexFunc(d.topo.Nodes, (*topology.Node).CanTakeReplicas); i >= 0 {

@@ -109,6 +109,21 @@ func TestPreview_ReportsViolations(t *testing.T) {
 	}
 }
 
+func TestPreview_AddedNodeSupportsTheClusterVersion(t *testing.T) {
+	t.Parallel()
+	sim := newBalancedCluster(t, 8, 2, 3)
+	for _, n := range sim.topo.Nodes {
+		updated := *n
+		updated.MaxClusterVersion = sim.topo.ClusterVersion + 1
+		sim.apply(fsm.RegisterNode{Node: updated})
+	}
+	sim.apply(fsm.RaiseClusterVersion{To: sim.topo.ClusterVersion + 1})
+	p, err := Preview(sim.topo, topology.Scenario{Add: []topology.Node{{ID: "new", Weight: 1}}}, topology.Settings{})
+	if err != nil || len(p.Moves) == 0 {
+		t.Errorf("got %+v, %v; want moves to the new node", p, err)
+	}
+}
+
 // A simulated node gets the same stores as the existing nodes, so it can register.
 func TestPreview_AddedNodeInheritsStores(t *testing.T) {
 	t.Parallel()
