@@ -9,7 +9,7 @@ import "slices"
 const CustomEncodingSuffix = "[encoding]"
 
 // WithUnknownGoNames converts a format from before release 0.1.0. Each position gets an empty list of Go names, which
-// CheckReader never refuses. A custom codec loses its positions, so that the next program records them anew.
+// CheckReader never refuses. A custom codec loses its positions, so that the next program records them again.
 func (f TableFormat) WithUnknownGoNames() TableFormat {
 	const rootMark = "value" + CustomEncodingSuffix
 	isBuiltIn := slices.Contains([]string{"raw", "cbor", "json", "protobuf"}, f.Codec) && f.Kinds[rootMark] == ""
