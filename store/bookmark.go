@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"context"
 	"crypto/rand"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"log/slog"
@@ -15,6 +14,7 @@ import (
 
 	"github.com/skshohagmiah/clusterkit/internal/util/fsutil"
 	"github.com/skshohagmiah/clusterkit/internal/util/guard"
+	"github.com/skshohagmiah/clusterkit/internal/version"
 )
 
 var errDataReplaced = errors.New("the backend has lost its data, or has older data than before")
@@ -66,6 +66,10 @@ type bookmarkTracker struct {
 	stateForCrash func() savedState
 	// clusterID returns "" until the node knows its cluster.
 	clusterID func() string
+	// clusterVersion returns 0 until the node has a topology.
+	clusterVersion func() int
+	// hadFormat1 reports whether open has found a record of cluster version 11. It does not change afterwards.
+	hadFormat1 bool
 	// formerCluster is the Cluster of a bookmark that open has found without a record. It does not change afterwards.
 	formerCluster string
 	// afterCrash is the valid bookmark that open has found, unless the last process has stopped cleanly.
@@ -87,6 +91,7 @@ func (t *bookmarkTracker) open(ctx context.Context, generation uint64) (savedSta
 		return savedState{}, err
 	}
 	if last != nil {
+		t.hadFormat1 = last.Format == 1
 		if last.Start+1 != t.start {
 			last.Replicas = nil
 		}
@@ -235,14 +240,18 @@ func (t *bookmarkTracker) replace(ctx context.Context, old string, next bookmark
 	if err := ctx.Err(); err != nil { // No record would follow, and the one in DataDir would lose its positions.
 		return err
 	}
+	want := next.String()
+	if t.format() == 1 {
+		want = strings.TrimSuffix(want, "."+next.Cluster)
+	}
 	err := t.calls.run(ctx, methodSwap, allPartitions, func(*call) error {
-		if err := t.backend.SwapBookmark(ctx, old, next.String()); err != nil {
+		if err := t.backend.SwapBookmark(ctx, old, want); err != nil {
 			return err
 		}
 		text, err := t.read(ctx)
-		if err == nil && text != next.String() {
+		if err == nil && text != want {
 			err = fmt.Errorf("the database has %.80q instead of %q: "+
-				"give each node a database of its own, and check both methods of the bookmark", text, next)
+				"give each node a database of its own, and check both methods of the bookmark", text, want)
 		}
 		return err
 	})
@@ -253,14 +262,21 @@ func (t *bookmarkTracker) replace(ctx context.Context, old string, next bookmark
 	return t.writeRecord(ctx, next, state)
 }
 
+// format returns the format to write. Until a cluster of version 11 has migrated, its old build may return.
+func (t *bookmarkTracker) format() int {
+	if t.hadFormat1 && t.clusterVersion() < version.FirstCluster {
+		return 1
+	}
+	return recordFormat
+}
+
 func (t *bookmarkTracker) writeRecord(ctx context.Context, stored bookmark, state savedState) error {
 	if t.path == "" || ctx.Err() != nil { // A node that has stopped waiting no longer has the lock of DataDir.
 		return ctx.Err()
 	}
 	// After an error, the file may be either record.
 	maps.Copy(t.saved, state.Replicas)
-	content, _ := json.Marshal(record{recordFormat, stored, t.start, state}) // It has only numbers and a string.
-	if err := fsutil.WriteDurably(t.path, content); err != nil {
+	if err := fsutil.WriteDurably(t.path, record{t.format(), stored, t.start, state}.marshal()); err != nil {
 		return err
 	}
 	clear(t.saved)

@@ -70,7 +70,8 @@ func (s *Store) open(start uint64, isVolatile bool, recordLoss func() error) (er
 	s.bookmarks = &bookmarkTracker{
 		backend: bookmarker, path: path, start: start, recordLoss: recordLoss, logger: s.logger, calls: s.calls,
 		stateForCrash: s.stateForCrash, clusterID: func() string { return s.ownership.Topology().ClusterID },
-		writing: make(chan struct{}, 1), saved: make(map[int]savedProgress),
+		clusterVersion: func() int { return s.ownership.Topology().ClusterVersion },
+		writing:        make(chan struct{}, 1), saved: make(map[int]savedProgress),
 	}
 	err = s.within(s.lifetime, 2*probeTimeout, func(ctx context.Context) error {
 		state, err := s.bookmarks.open(ctx, s.ownership.StoreGeneration())

@@ -83,18 +83,38 @@ func readRecord(path string, generation uint64) (*record, error) {
 	return &last, nil
 }
 
-// parseRecord1 converts the record of cluster version 11, which has positions only after a clean stop. They belong to
-// the current store generation: a loss that was reported since then counts as a start, which invalidates them.
-func parseRecord1(content []byte, generation uint64) (record, error) {
-	var old struct {
-		Bookmark bookmark
-		Start    uint64
-		Replicas map[int][2]position // the complete and the newest position
+// record1 is the record of cluster version 11.
+type record1 struct {
+	Format   int
+	Bookmark bookmark
+	Start    uint64
+	// Replicas is set only by a clean stop, and has the complete and the newest position of each partition.
+	Replicas map[int][2]position `json:",omitempty"`
+}
+
+// marshal returns the content of the file, in the record's format.
+func (r record) marshal() []byte {
+	content, _ := json.Marshal(r) // It has only numbers and strings.
+	if r.Format == 1 {
+		old := record1{Format: 1, Bookmark: r.Bookmark, Start: r.Start, Replicas: make(map[int][2]position)}
+		for index, saved := range r.Replicas {
+			if r.HasStopped && saved.UnsureIn == 0 {
+				old.Replicas[index] = [2]position{saved.Complete, saved.Newest}
+			}
+		}
+		content, _ = json.Marshal(old)
 	}
+	return content
+}
+
+// parseRecord1 converts a record1. Its positions belong to the current store generation: a loss that was reported
+// since then counts as a start, which invalidates them.
+func parseRecord1(content []byte, generation uint64) (record, error) {
+	var old record1
 	err := json.Unmarshal(content, &old)
 	state := savedState{Replicas: make(map[int]savedProgress), Generation: generation, HasStopped: old.Replicas != nil}
 	for index, positions := range old.Replicas {
 		state.Replicas[index] = savedProgress{Complete: positions[0], Newest: positions[1]}
 	}
-	return record{Format: recordFormat, Bookmark: old.Bookmark, Start: old.Start, savedState: state}, err
+	return record{Format: 1, Bookmark: old.Bookmark, Start: old.Start, savedState: state}, err
 }

@@ -43,7 +43,7 @@ func (l *lab) writeAsVersion11(node int) {
 }
 
 func TestRecord_OfVersion11KeepsItsPositionsThroughAnInterruptedStart(t *testing.T) {
-	for name, failedStarts := range map[string]int{"first start": 0, "converted record, old bookmark": 1} {
+	for name, failedStarts := range map[string]int{"first start": 0, "after a failed start": 1} {
 		t.Run(name, func(t *testing.T) {
 			run(t, setup{}, func(t *testing.T, l *lab) {
 				l.fill("key")
@@ -58,6 +58,9 @@ func TestRecord_OfVersion11KeepsItsPositionsThroughAnInterruptedStart(t *testing
 						t.Fatal("the node has started without its database")
 					}
 					l.databases[1].repair()
+					if record, _ := os.ReadFile(l.recordPath(1)); !strings.HasPrefix(string(record), `{"Format":1,`) {
+						t.Errorf("the old build cannot read the record %s", record)
+					}
 				}
 				l.start(1)
 				l.awaitHealth()

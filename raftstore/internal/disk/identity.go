@@ -394,7 +394,8 @@ func (i *Identity) LeftSince(run uint64) bool { return run <= i.record.Load().Le
 
 // A newer cluster version reaches a node in three ways: the node applies the command that raises it, receives an entry
 // that was written after it, or receives a snapshot. Each way passes through Identity.AdoptClusterVersion first.
-// A DataDir therefore never holds data that is newer than the version in its identity file.
+// A DataDir therefore never holds data that is newer than the version in its identity file. The exception is an
+// entry that would migrate version 11, at which the old build stops by itself.
 
 // ClusterVersion returns the newest cluster version whose formats the DataDir may contain. It is 0 until the node
 // stores its first entry or snapshot.

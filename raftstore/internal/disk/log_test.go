@@ -2,9 +2,12 @@ package disk
 
 import (
 	"bytes"
+	"errors"
 	"testing"
 
 	"github.com/hashicorp/raft"
+
+	"github.com/skshohagmiah/clusterkit/internal/version"
 	"pgregory.net/rapid"
 )
 
@@ -49,4 +52,30 @@ func TestChecksum_DetectsEveryBitFlip(t *testing.T) {
 			t.Fatal("the flipped bit was not detected")
 		}
 	})
+}
+
+// The write may fail on a full disk, and the old build must then still open the DataDir.
+func TestStoreLog_KeepsVersion11UntilTheMigrationIsApplied(t *testing.T) {
+	t.Parallel()
+	id, err := ReadIdentity(t.TempDir(), "node-1")
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer func() { _ = id.Close() }()
+	setVersion := func(record *identityRecord) { record.ClusterVersion = version.MigratedCluster }
+	if err := errors.Join(id.BeginRun(), id.update(setVersion)); err != nil {
+		t.Fatal(err)
+	}
+	log, err := OpenLogForRecovery(id)
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer func() { _ = log.Close() }()
+	for i, step := range []struct{ entry, want int }{{11, 11}, {13, 11}, {14, 14}} {
+		err := log.StoreLog(&raft.Log{Index: uint64(i + 1), Term: 1, Data: []byte{byte(step.entry)}})
+		if err != nil || id.ClusterVersion() != step.want {
+			t.Errorf("after an entry of version %d: got %v and version %d, want %d",
+				step.entry, err, id.ClusterVersion(), step.want)
+		}
+	}
 }
