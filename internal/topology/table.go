@@ -230,7 +230,7 @@ func (f TableFormat) checkFields(stored, declared []string) error {
 
 // howToStoreAt tells a programmer how to store a field at a position of f.
 func (f TableFormat) howToStoreAt(path string) string {
-	field := cmp.Or(f.allGoNames()[path]...) // Unlike a stored name, a Go name has no dots.
+	field := cmp.Or(cmp.Or(f.allGoNames()[path]...), path) // Unlike a stored name, a Go name has no dots.
 	name := strings.TrimPrefix(path, field[:strings.LastIndexByte(field, '.')+1])
 	for _, option := range []string{"keyasint", "string"} {
 		if strings.HasSuffix(f.Kinds[path], " ("+option+")") {

@@ -1,6 +1,11 @@
 package topology
 
-import "slices"
+import (
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+)
 
 // Before release 0.1.0, the catalog had no Go names, and described the type of a custom codec without its tags. This
 // file makes such a format, from a DataDir or a backup, accept the program that has written it.
@@ -25,17 +30,27 @@ func (f TableFormat) WithUnknownGoNames() TableFormat {
 	return converted
 }
 
-// PresumeGoNames fills in the unknown Go names of f, so that CheckReader refuses a program that has added a tag. A
-// position that the program has gets the program's Go name. Any other gets its stored name, as if it never had a tag.
-func (f TableFormat) PresumeGoNames(program TableFormat) TableFormat {
-	presumed, declared := f.allGoNames(), program.allGoNames()
-	for path, names := range presumed {
-		if len(names) == 0 && declared[path] == nil {
-			presumed[path] = []string{path}
-		} else if len(names) == 0 {
-			presumed[path] = declared[path]
+// CheckFirstReader adds to CheckReader for a format that has only unknown Go names. Suppose that the table has the
+// field "plan", and the program has "tier" of the same kind instead. That may be a changed tag, which would hide the
+// stored values. Once a program has registered, its Go names decide.
+func (f TableFormat) CheckFirstReader(program TableFormat) error {
+	for _, names := range f.allGoNames() {
+		if len(names) > 0 || f.Codec != program.Codec {
+			return nil
 		}
 	}
-	f.GoNames = presumed
-	return f
+	stored, declared := f.fieldsByParent(), program.fieldsByParent()
+	kindOf := func(kind string) string { return strings.Split(kind, " (")[0] } // without the option of a tag
+	for _, parent := range slices.Sorted(maps.Keys(stored)) {
+		for _, before := range without(stored[parent], declared[parent]) {
+			for _, after := range without(declared[parent], stored[parent]) {
+				if kindOf(f.Kinds[before]) == kindOf(program.Kinds[after]) {
+					return fmt.Errorf("the table has the field %s and this program has %s instead, which may be a "+
+						"changed tag: declare the table as the old build did, and change it in a later rollout",
+						before, after)
+				}
+			}
+		}
+	}
+	return nil
 }

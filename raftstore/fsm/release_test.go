@@ -117,6 +117,8 @@ func TestAdmitTables_AfterVersion11(t *testing.T) {
 	tagged := topology.TableFormat{
 		Codec: "cbor", Kinds: kinds("value.p"), GoNames: map[string][]string{"value.p": {"value.Plan"}},
 	}
+	tier := topology.TableFormat{Codec: "cbor", Kinds: kinds("value.tier")}
+	wider := topology.TableFormat{Codec: "cbor", Kinds: kinds("value.Plan", "value.Note")}
 	wrapped := topology.TableFormat{Codec: "gzip", Kinds: tagged.Kinds, GoNames: tagged.GoNames}
 	for name, tc := range map[string]struct {
 		recorded, program topology.TableFormat
@@ -125,7 +127,9 @@ func TestAdmitTables_AfterVersion11(t *testing.T) {
 		"no tag":            {untagged, untagged, ""},
 		"the same tag":      {topology.TableFormat{Codec: "cbor", Kinds: tagged.Kinds}, tagged, ""},
 		"a tag added in 11": {topology.TableFormat{Codec: "cbor", Kinds: kinds("value.Plan", "value.p")}, tagged, ""},
-		"a tag added now":   {untagged, tagged, `tag it cbor:"Plan"`},
+		"a tag added now":   {untagged, tagged, "may be a changed tag"},
+		"a tag changed now": {tier, tagged, "may be a changed tag"},
+		"a field added now": {untagged, wider, ""},
 		"a custom codec":    {topology.TableFormat{Codec: "gzip", Kinds: untagged.Kinds}, wrapped, ""},
 		"another codec":     {untagged, wrapped, "uses the codec"},
 	} {
@@ -156,7 +160,7 @@ func TestAdmitTables_AfterVersion11(t *testing.T) {
 		retagged := topology.TableFormat{
 			Codec: tc.program.Codec, Kinds: kinds("value.x"), GoNames: map[string][]string{"value.x": {"value.Plan"}},
 		}
-		if register(next, 3, retagged).CheckTables(next) == nil {
+		if c := register(next, 3, retagged); c.CheckTables(next) == nil || c.AdmitTables(next) == nil {
 			t.Errorf("%s: the catalog has not learned the Go names from the first start", name)
 		}
 	}

@@ -77,19 +77,17 @@ func (c RegisterNode) CheckTables(t *topology.Topology) error {
 	return errors.Join(append(errs, checkTableCount(total))...)
 }
 
-// AdmitTables is CheckTables for the leader, before it commits the registration. It also refuses a new tag on a field
-// whose Go name the catalog does not know. Apply does not, because release 0.1.0 would decide otherwise.
+// AdmitTables is CheckTables for the leader, before it commits the registration. It also refuses what may be a changed
+// tag in a table of version 11. Apply does not, because release 0.1.0 would decide otherwise.
 func (c RegisterNode) AdmitTables(t *topology.Topology) error {
-	presumed := *t
-	presumed.Tables = slices.Clone(t.Tables)
 	for _, declared := range c.Tables {
-		if recorded := t.Table(declared.Name); recorded != nil {
-			table := *recorded
-			table.Format = recorded.Format.PresumeGoNames(declared.Format)
-			presumed.Tables[slices.Index(t.Tables, recorded)] = &table
+		if recorded := t.Table(declared.Name); recorded != nil && !c.isRepeated(t) {
+			if err := recorded.Format.CheckFirstReader(declared.Format); err != nil {
+				return fmt.Errorf("%s %q: %w", recorded.Options.Kind(), declared.Name, err)
+			}
 		}
 	}
-	return c.CheckTables(&presumed)
+	return c.CheckTables(t)
 }
 
 // DeclaredNames returns the value of Node.Tables for a registration with the given tables.

@@ -64,7 +64,10 @@ func (m *Manager) begin(ctx context.Context, chunk *tablebackup.Chunk) error {
 			continue
 		}
 		if existing != nil {
-			table.Format = table.Format.PresumeGoNames(existing.Format)
+			if err := table.Format.CheckFirstReader(existing.Format); err != nil {
+				return fmt.Errorf("%w: %q in the backup: %w; or restore it under another name",
+					tableerr.ErrInvalid, table.Name, err)
+			}
 		}
 		if table.Options.StateMachine {
 			if err := checkLayout(t, table, restore.Hash, m.machines.LacksPrune(table.Name)); err != nil {
