@@ -6,6 +6,7 @@ import (
 	"maps"
 	"os"
 	"slices"
+	"strings"
 	"testing"
 	"time"
 
@@ -193,6 +194,9 @@ func TestAdoptTopology_ChangesNothingWithoutAUsableCopy(t *testing.T) {
 		before := hashFiles(t, wrong.dir)
 		wantError(t, wrong.adoptTopology(stale), "the copy lacks entry", "caught up")
 		wantError(t, wrong.adoptTopology(damaged), "entry 3", "copy them again")
+		if err := wrong.adoptTopology(damaged); strings.Contains(err.Error(), "recover") {
+			t.Errorf("got %v, want no advice to recover", err)
+		}
 		wantError(t, wrong.adoptTopology(foreign.copyDir()), "the copy to cluster c-2")
 		if changed := changedFiles(before, hashFiles(t, wrong.dir)); len(changed) > 0 {
 			t.Errorf("the files %v have changed", changed)

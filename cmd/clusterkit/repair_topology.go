@@ -17,7 +17,7 @@ func (*repairTopologyCmd) Help() string {
 	return `Use this command if "clusterkit status" reports that the nodes have different topologies. Suppose that node-3 is wrong, and that node-1 is right. Stop node-3, run this on its host as its user, and start it again:
 
     mkdir copy
-    scp -r 'node-1:/var/lib/app/{identity.json,raft.db,snapshots}' copy
+    scp -r node-1:/var/lib/app/{identity.json,raft.db,snapshots} copy
     clusterkit repair-topology --data-dir /var/lib/app --from copy
 
 node-1 may keep running, and need not be the leader. The command verifies the copy, and asks for a new one if that

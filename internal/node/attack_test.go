@@ -332,7 +332,7 @@ func testRegisterRejectsForgedNodes(t *testing.T, c *cluster) {
 	forgedNode := func(id string) topology.Node {
 		return topology.Node{
 			ID: id, UUID: "invented-" + id, Incarnation: 1, Name: id, Weight: 1, IP: "127.0.0.1:1",
-			RaftAddr: "127.0.0.1:1", GossipAddr: "127.0.0.1:2",
+			RaftAddr: "127.0.0.1:1", GossipAddr: "127.0.0.1:2", MaxClusterVersion: leader.Topology().ClusterVersion,
 		}
 	}
 	foreignAddrNode := forgedNode("node-4")
@@ -401,6 +401,7 @@ func TestRegister_ChecksTheSourceOfAPlaintextCaller(t *testing.T) {
 		register := fsm.RegisterNode{Node: topology.Node{
 			ID: "node-2", UUID: "invented", Incarnation: 1, Name: "node-2", Weight: 1, IP: "192.0.2.1:8080",
 			RaftAddr: "192.0.2.1:9001", GossipAddr: "192.0.2.1:10001",
+			MaxClusterVersion: leader.Topology().ClusterVersion,
 		}}
 		for want, credentials := range map[string]*attackerTLS{
 			"has no certificate":  nil,

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"strings"
 	"time"
 
 	"github.com/hashicorp/go-hclog"
@@ -34,7 +35,8 @@ const termKey = "CurrentTerm"
 func (s *StoppedStore) AdoptTopology(from string, now time.Time) (backup string, err error) {
 	source, err := readCopy(from, s.state.snapshot.Index)
 	if err != nil {
-		return "", fmt.Errorf("%w; if the other node wrote to these files while you copied them, copy them again", err)
+		cause := strings.ReplaceAll(err.Error(), ": "+disk.KeepAdvice, "") // That advice is for a node's own files.
+		return "", fmt.Errorf("%s; if the other node wrote to the files while you copied them, copy them again", cause)
 	}
 	meta, err := s.state.replacementFrom(source)
 	if err != nil || meta.Index == 0 {

@@ -106,8 +106,9 @@ func (s *Server) dispatch(ctx context.Context, r callRequest) (any, error) {
 	case methodPropose:
 		return withArgument(r, func(p proposal) (any, error) {
 			// An older format is readable for the sake of stored entries. Its sender must not take part.
-			if format := int(p.Format); format < version.FirstCluster {
-				return nil, fsm.OutcomeInvalid.Errorf("%s", version.ClusterRefusal("this node has version", format))
+			if p.Format < version.FirstCluster {
+				return nil, fsm.OutcomeInvalid.Errorf("this node's build has cluster version %d, and the leader runs "+
+					"ClusterKit %s: start every node with that release, on its own DataDir", p.Format, version.Release)
 			}
 			e, err := fsm.DecodeEntry(append([]byte{p.Format}, p.Entry...))
 			if err != nil {
