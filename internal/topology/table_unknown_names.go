@@ -4,7 +4,6 @@ import (
 	"fmt"
 	"maps"
 	"slices"
-	"strings"
 )
 
 // Before release 0.1.0, the catalog had no Go names, and described the type of a custom codec without its tags. This
@@ -24,15 +23,12 @@ func (f TableFormat) WithUnknownGoNames() TableFormat {
 			converted.Kinds[path], converted.GoNames[path] = kind, nil
 		}
 	}
-	if len(converted.GoNames) == 0 {
-		converted.GoNames = nil // Match a decoded snapshot.
-	}
-	return converted
+	return converted.Merge(TableFormat{}) // That gives it the form of a decoded snapshot.
 }
 
 // CheckFirstReader adds to CheckReader for a format that has only unknown Go names. Suppose that the table has the
-// field "plan", and the program has "tier" of the same kind instead. That may be a changed tag, which would hide the
-// stored values. Once a program has registered, its Go names decide.
+// field "plan", and the program has "tier" instead. That may be a changed tag, which would hide the stored values.
+// Once a program has registered, its Go names decide.
 func (f TableFormat) CheckFirstReader(program TableFormat) error {
 	for _, names := range f.allGoNames() {
 		if len(names) > 0 || f.Codec != program.Codec {
@@ -40,16 +36,11 @@ func (f TableFormat) CheckFirstReader(program TableFormat) error {
 		}
 	}
 	stored, declared := f.fieldsByParent(), program.fieldsByParent()
-	kindOf := func(kind string) string { return strings.Split(kind, " (")[0] } // without the option of a tag
 	for _, parent := range slices.Sorted(maps.Keys(stored)) {
-		for _, before := range without(stored[parent], declared[parent]) {
-			for _, after := range without(declared[parent], stored[parent]) {
-				if kindOf(f.Kinds[before]) == kindOf(program.Kinds[after]) {
-					return fmt.Errorf("the table has the field %s and this program has %s instead, which may be a "+
-						"changed tag: declare the table as the old build did, and change it in a later rollout",
-						before, after)
-				}
-			}
+		removed, added := without(stored[parent], declared[parent]), without(declared[parent], stored[parent])
+		if len(removed) > 0 && len(added) > 0 {
+			return fmt.Errorf("the table has the field %s and this program has %s instead, which may be a changed "+
+				"tag: first use the type that the old build had, and change it in a rollout", removed[0], added[0])
 		}
 	}
 	return nil

@@ -118,6 +118,8 @@ func TestAdmitTables_AfterVersion11(t *testing.T) {
 		Codec: "cbor", Kinds: kinds("value.p"), GoNames: map[string][]string{"value.p": {"value.Plan"}},
 	}
 	tier := topology.TableFormat{Codec: "cbor", Kinds: kinds("value.tier")}
+	nested := topology.TableFormat{Codec: "cbor", Kinds: kinds("value.base.Plan")}
+	nested.Kinds["value.base"] = "struct"
 	wider := topology.TableFormat{Codec: "cbor", Kinds: kinds("value.Plan", "value.Note")}
 	wrapped := topology.TableFormat{Codec: "gzip", Kinds: tagged.Kinds, GoNames: tagged.GoNames}
 	for name, tc := range map[string]struct {
@@ -129,6 +131,7 @@ func TestAdmitTables_AfterVersion11(t *testing.T) {
 		"a tag added in 11": {topology.TableFormat{Codec: "cbor", Kinds: kinds("value.Plan", "value.p")}, tagged, ""},
 		"a tag added now":   {untagged, tagged, "may be a changed tag"},
 		"a tag changed now": {tier, tagged, "may be a changed tag"},
+		"an embedded tag":   {untagged, nested, "may be a changed tag"},
 		"a field added now": {untagged, wider, ""},
 		"a custom codec":    {topology.TableFormat{Codec: "gzip", Kinds: untagged.Kinds}, wrapped, ""},
 		"another codec":     {untagged, wrapped, "uses the codec"},
