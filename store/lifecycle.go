@@ -13,6 +13,7 @@ import (
 	"github.com/skshohagmiah/clusterkit"
 	"github.com/skshohagmiah/clusterkit/internal/attach"
 	"github.com/skshohagmiah/clusterkit/internal/topology"
+	"github.com/skshohagmiah/clusterkit/internal/util/fsutil"
 	"github.com/skshohagmiah/clusterkit/internal/util/wakeup"
 )
 
@@ -81,7 +82,9 @@ func (s *Store) open(start uint64, isVolatile bool, recordLoss func() error) (er
 		s.inherit(state)
 		return s.bookmarks.advance(ctx)
 	})
-	if err != nil {
+	if fsutil.IsDiskFull(err) {
+		return fmt.Errorf("%w; free some space, and start the node again", err)
+	} else if err != nil {
 		return fmt.Errorf("%w; start the database before the node", err)
 	}
 	return nil

@@ -11,13 +11,12 @@ import "fmt"
 // Release is the semantic version of this source tree, without the leading "v".
 const Release = "0.2.0"
 
-// These versions never change, because the data that has them must open in every later release.
-const (
-	// FirstCluster is the cluster version of release 0.1.0, and the oldest that nodes use with each other.
-	FirstCluster = 13
-	// MigratedCluster is the one older version whose DataDirs open. It becomes FirstCluster with the next commit.
-	MigratedCluster = 11
-)
+// FirstCluster is the cluster version of release 0.1.0, and the oldest that nodes use with each other. It never
+// changes, because the data of every release must open.
+const FirstCluster = 13
+
+// MigratedCluster is the one older version whose DataDirs open. It becomes FirstCluster with the next commit.
+const MigratedCluster = 11
 
 // IsReadable reports whether this release reads the DataDirs, Raft entries and snapshots of a cluster version.
 func IsReadable(cluster int) bool { return cluster == MigratedCluster || Cluster().Contains(cluster) }

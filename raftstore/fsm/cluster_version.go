@@ -1,6 +1,7 @@
 package fsm
 
 import (
+	"cmp"
 	"fmt"
 	"strings"
 
@@ -84,9 +85,4 @@ func clusterVersions(n *topology.Node) version.Range {
 }
 
 // orFirstVersion returns v, or the version of the first release if v is not set.
-func orFirstVersion(v int) int {
-	if v < 1 {
-		return version.FirstCluster
-	}
-	return v
-}
+func orFirstVersion(v int) int { return cmp.Or(max(v, 0), version.FirstCluster) }

@@ -167,14 +167,12 @@ func (i *Identity) load(nodeID, advice string) error {
 	switch {
 	case err != nil:
 		return fmt.Errorf("raftstore: %s is damaged: %w: %s", path, err, advice)
-	case record.ClusterVersion < version.FirstCluster && !isSupportedDataDir(record.ClusterVersion):
-		return incompatibleError("%s", version.ClusterRefusal(path+" has cluster version", record.ClusterVersion))
+	case !isSupportedDataDir(record.ClusterVersion):
+		return incompatibleError("%s, and keep the DataDir",
+			version.ClusterRefusal(path+" has cluster version", record.ClusterVersion))
 	case record.Format != identityFormat:
 		return incompatibleError("%s; if no other release wrote the file, %s",
 			version.Only(identityFormat).Refusal(path+" has format", record.Format), advice)
-	case !isSupportedDataDir(record.ClusterVersion):
-		return incompatibleError("%s, and keep the DataDir",
-			version.Cluster().Refusal(path+" has cluster version", record.ClusterVersion))
 	case nodeID != "" && record.NodeID != nodeID:
 		return fmt.Errorf("raftstore: DataDir %s belongs to node %q, not %q: give each node its own DataDir",
 			i.dir, record.NodeID, nodeID)
