@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"context"
 	"errors"
+	"fmt"
 	"iter"
 	"log/slog"
 	"maps"
@@ -42,7 +43,7 @@ func TestStart_RefusesANewerDataDirAndChangesNothing(t *testing.T) {
 		l.Stop(1)
 		for _, change := range []struct{ file, old, newer string }{
 			{"identity.json", `"format": 12`, `"format": 99`},
-			{"identity.json", `"cluster_version": 13`, `"cluster_version": 99`},
+			{"identity.json", fmt.Sprint(`"cluster_version": `, version.Cluster().Max), `"cluster_version": 99`},
 			{"replica/format", "5", "99"},
 			{"replica/wal/segment-1.wal", "CKITWAL\n\x01", "CKITWAL\n\x63"},
 		} {
