@@ -187,8 +187,8 @@ func (s *Store) onTransition(ctx context.Context, t clusterkit.Transition) error
 
 // promote waits for the changes of earlier primaries, so that none of them appears between a read and its write.
 func (s *Store) promote(ctx context.Context, t clusterkit.Transition) error {
-	if !wakeup.Wait(ctx, s.witnessed) {
-		return ctx.Err()
+	if err := s.awaitWitness(ctx, t.Partition); err != nil {
+		return err
 	}
 	if err := s.bookmarks.verify(ctx); err != nil {
 		return err

@@ -127,10 +127,8 @@ type Store struct {
 	// predecessor is the last registered process whose writes the bookmark has vouched for at the start, or 0.
 	predecessor uint64
 	reads       readChecks
-	witness     witness
-	// witnessed is closed once the node has asked its witnesses, or needs none.
-	witnessed chan struct{}
-	counters  counters
+	witness     *witness
+	counters    counters
 	// applyTimes has the durations of the last two batches of the queue.
 	applyTimes [2]atomic.Int64
 
@@ -174,8 +172,7 @@ func New(node *clusterkit.ClusterKit, backend Backend, options Options) (*Store,
 		changed:    make(chan struct{}, 1),
 		failed:     make(chan struct{}, 1),
 		reads:      readChecks{requested: make(chan struct{}, 1)},
-		witness:    witness{heard: make(map[string]stamp)},
-		witnessed:  make(chan struct{}),
+		witness:    newWitness(),
 		strayed:    make(chan struct{}, 1),
 		partitions: make(map[int]*partition),
 		history:    history{maxBytes: cmp.Or(options.HistoryBytes, defaultHistoryBytes)},
@@ -278,21 +275,6 @@ func (s *Store) write(
 		return err
 	})
 	return cmp.Or(err, refusal) // If the node has lost the partition, prepare may have read old data.
-}
-
-// Read calls read, which reads the key from the backend, while this node is the key's primary. If Read returns nil,
-// read has seen every write that was acknowledged before. Read may call it more than once, so use the result only
-// afterwards. The errors are that of read, those of ClusterKit.Read, and ErrUnavailable during a restore.
-func (s *Store) Read(ctx context.Context, key string, read func(partition int) error) error {
-	if read == nil {
-		return fmt.Errorf("%w: Read needs a function", clusterkit.ErrInvalid)
-	}
-	return s.node.Read(ctx, key, func(p *clusterkit.Partition) error {
-		if err := s.checkNotRestoring(); err != nil {
-			return err
-		}
-		return read(p.Index)
-	})
 }
 
 func checkSize(key string, data []byte) error {

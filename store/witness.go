@@ -12,6 +12,7 @@ import (
 
 	"github.com/skshohagmiah/clusterkit/internal/attach"
 	"github.com/skshohagmiah/clusterkit/internal/topology"
+	"github.com/skshohagmiah/clusterkit/internal/util/wakeup"
 )
 
 // Witnesses
@@ -53,8 +54,15 @@ func decodeStamp(b []byte) stamp {
 
 // witness remembers the bookmarks of other nodes. It is safe for concurrent use.
 type witness struct {
+	// asked is closed once the node has asked its own witnesses, or needs none.
+	asked chan struct{}
+
 	mu    sync.Mutex
 	heard map[string]stamp // by node ID
+}
+
+func newWitness() *witness {
+	return &witness{asked: make(chan struct{}), heard: make(map[string]stamp)}
 }
 
 // listen returns a function that takes the stamps of one connection. It needs no lock for a repeated stamp.
@@ -96,7 +104,7 @@ func (s *Store) serveWitness(_ context.Context, conn net.Conn) error {
 // otherwise answer with a bookmark of this process.
 func (s *Store) ownStamp() stamp {
 	select {
-	case <-s.witnessed:
+	case <-s.witness.asked:
 		if s.bookmarks != nil {
 			if b := s.bookmarks.expected.Load(); b != nil {
 				return stampOf(*b)
@@ -107,10 +115,10 @@ func (s *Store) ownStamp() stamp {
 	return stamp{}
 }
 
-// askWitnesses reports a loss of data if the database is older than another node remembers. It closes s.witnessed.
+// askWitnesses reports a loss of data if the database is older than another node remembers. It closes s.witness.asked.
 func (s *Store) askWitnesses() {
 	if s.bookmarks == nil || s.bookmarks.afterCrash == (bookmark{}) {
-		close(s.witnessed)
+		close(s.witness.asked)
 		return
 	}
 	if s.awaitRegistration() != nil {
@@ -132,7 +140,15 @@ func (s *Store) askWitnesses() {
 	if requests.Wait(); isOld.Load() {
 		_ = s.bookmarks.distrust(s.lifetime) // The node serves nothing from here on, and a probe does what has failed.
 	}
-	close(s.witnessed)
+	close(s.witness.asked)
+}
+
+// awaitWitness returns when the node may serve a partition as its primary. It fails only if ctx ends.
+func (s *Store) awaitWitness(ctx context.Context, _ int) error {
+	if !wakeup.Wait(ctx, s.witness.asked) {
+		return ctx.Err()
+	}
+	return nil
 }
 
 // witnessesOf returns the active nodes that share a partition with a node.
