@@ -50,7 +50,7 @@ func backendStore(t *testing.T, f fault) Store[*backend] {
 			_ = json.Unmarshal(saved, &b.rows) // The check would notice the loss.
 		}
 		var err error
-		if b.replicated, err = store.New(ck, b, store.Options{}); err != nil {
+		if b.replicated, err = store.New(ck, b, store.Options{InDataDir: true}); err != nil {
 			t.Error(err)
 		}
 		return b

@@ -14,8 +14,11 @@ import (
 // A backup also has the settings, the custom data and the fencing tokens, so a cluster without tables has backups too.
 // This file has that part. Packages replica and store serve the endpoints that carry data.
 
-// StoreEndpoints serve POST /backup/store/export and POST /backup/store.
-type StoreEndpoints struct{ Export, Restore ServeFunc }
+// StoreEndpoints serve POST /backup/store/export and POST /backup/store, and fill JoinInfo.Database.
+type StoreEndpoints struct {
+	Export, Restore ServeFunc
+	Database        func() string
+}
 
 // ServeStore makes the handler serve the backups of package store. It may be called while the handler serves.
 func (h *Handler) ServeStore(endpoints StoreEndpoints) { h.store.Store(&endpoints) }

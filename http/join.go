@@ -27,6 +27,9 @@ type JoinInfo struct {
 	ClusterVersion int `json:"cluster_version,omitempty"`
 	// Ballot is set while the node waits to form a cluster with BootstrapExpect and JoinAddr.
 	Ballot *membership.Ballot `json:"ballot,omitempty"`
+	// Database is set while the database of package store keeps other nodes from forming a cluster with this one, or
+	// from joining it.
+	Database string `json:"database,omitempty"`
 }
 
 // serveJoinInfo serves GET /join-info. It requires no bearer token, so that a joining node never sends
@@ -40,7 +43,10 @@ func (h *Handler) serveJoinInfo(w http.ResponseWriter, r *http.Request) error {
 	if localAddr := h.node.GossipAddr(); localAddr != "" {
 		info.GossipAddrs = append(info.GossipAddrs, localAddr)
 	}
-	if t := h.node.Topology(); t.Bootstrapped() {
+	if store := h.store.Load(); store != nil {
+		info.Database = store.Database()
+	}
+	if t := h.node.Topology(); t.Bootstrapped() && info.Database == "" {
 		info.ClusterID, info.Hash = t.ClusterID, t.Hash
 		info.ClusterVersion = max(t.ClusterVersion, version.FirstCluster) // The next commit migrates an older one.
 		info.Config = &api.ConfigDocument{

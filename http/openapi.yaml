@@ -798,6 +798,7 @@ paths:
                   hash: {type: string}
                   cluster_version: {type: integer}
                   ballot: {type: object, description: The vote of a node that waits to form a cluster with BootstrapExpect}
+                  database: {type: string, enum: [unchecked, used], description: Why the node's own database keeps a cluster from forming}
         "403": {$ref: "#/components/responses/Error"}
   /health:
     get:

@@ -14,6 +14,7 @@ import (
 
 	"github.com/skshohagmiah/clusterkit/internal/util/fsutil"
 	"github.com/skshohagmiah/clusterkit/internal/util/guard"
+	"github.com/skshohagmiah/clusterkit/internal/util/wakeup"
 	"github.com/skshohagmiah/clusterkit/internal/version"
 )
 
@@ -54,6 +55,11 @@ func (b bookmark) continues(earlier bookmark) bool {
 	return b.ID == earlier.ID && b.Count >= earlier.Count
 }
 
+// isForeignTo reports whether b names another cluster than the one with an ID. "" is a new cluster.
+func (b bookmark) isForeignTo(clusterID string) bool {
+	return b.Cluster != "" && b.Cluster != clusterTag(clusterID)
+}
+
 // bookmarkTracker checks and advances the bookmark of a backend. It is safe for concurrent use.
 type bookmarkTracker struct {
 	backend    Bookmarker
@@ -64,7 +70,9 @@ type bookmarkTracker struct {
 	calls      *callMonitor
 	// stateForCrash returns what to save with a bookmark while the node runs.
 	stateForCrash func() savedState
-	// clusterID returns "" until the node knows its cluster.
+	// owner is the ID of the node's cluster. A crash can still undo that choice, so a bookmark names it only once
+	// clusterID, which reads the topology, no longer returns "".
+	owner     string
 	clusterID func() string
 	// clusterVersion returns 0 until the node has a topology.
 	clusterVersion func() int
@@ -79,6 +87,8 @@ type bookmarkTracker struct {
 	expected atomic.Pointer[bookmark]
 	// writing has an element while a goroutine changes expected. Unlike a mutex, it lets a waiter give up.
 	writing chan struct{}
+	// foreign is signaled if the database of another cluster replaces that of the running node.
+	foreign chan struct{}
 	// saved has the partitions whose progress DataDir may have. Only the goroutine that is writing uses it.
 	saved map[int]savedProgress
 }
@@ -105,6 +115,8 @@ func (t *bookmarkTracker) open(ctx context.Context, generation uint64) (savedSta
 		return savedState{}, err
 	}
 	switch found := parseBookmark(text); {
+	case t.isForeign(found):
+		return savedState{}, errForeignDatabase
 	case last == nil: // The node is new, or its build had no bookmarks. Nothing says that the data is old.
 		t.formerCluster = found.Cluster
 	case found.continues(last.Bookmark):
@@ -120,6 +132,11 @@ func (t *bookmarkTracker) open(ctx context.Context, generation uint64) (savedSta
 		}
 	}
 	return savedState{}, t.adopt(ctx, text)
+}
+
+// isForeign reports whether the database is another cluster's, so that the node must leave it alone.
+func (t *bookmarkTracker) isForeign(found bookmark) bool {
+	return t.path != "" && found.isForeignTo(t.owner)
 }
 
 // verify returns nil if the database has not been emptied or replaced. Otherwise it reports that as a loss of data, and
@@ -206,6 +223,10 @@ func (t *bookmarkTracker) check(ctx context.Context) (string, error) {
 			return "", err
 		}
 		t.expected.Store(nil)
+	}
+	if t.isForeign(parseBookmark(text)) {
+		wakeup.Signal(t.foreign)
+		return "", errForeignDatabase
 	}
 	if err := t.adopt(ctx, text); err != nil {
 		return "", err

@@ -213,7 +213,9 @@ func run(t *testing.T, s setup, test func(t *testing.T, l *lab)) {
 			if s.onlyFourMethods {
 				backend = struct{ store.Backend }{backend}
 			}
-			replicated, err := store.New(node, backend, s.options)
+			options := s.options
+			options.InDataDir = s.onlyFourMethods // Those tests keep the database and DataDir together.
+			replicated, err := store.New(node, backend, options)
 			if err != nil {
 				t.Error(err)
 			}

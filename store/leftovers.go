@@ -23,9 +23,8 @@ func clusterTag(clusterID string) string {
 // dropLeftovers cleans up after a node that has lost its DataDir, but not its database. The cluster takes it for a new
 // node, and so never tells it to drop its former partitions. formerCluster is the tag in its old bookmark.
 //
-// A database of another cluster may have the only copy of its rows, so those stay until the node's next start, at which
-// it drops every partition that it does not hold. For the same reason, a partition must have all its replicas
-// elsewhere, and must never have lost writes.
+// Only a volatile store can have that of another cluster. The database may have the only copy of some rows, so a
+// partition must have all its replicas elsewhere, and must never have lost writes.
 func (s *Store) dropLeftovers(formerCluster string) {
 	if s.awaitRegistration() != nil {
 		return

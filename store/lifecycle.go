@@ -30,14 +30,19 @@ const (
 type attachment struct{ *Store }
 
 // Open implements attach.Store.
-func (a attachment) Open(start uint64, isVolatile bool, recordLoss func() error) (attach.StoreProof, error) {
-	if err := a.open(start, isVolatile, recordLoss); err != nil {
+func (a attachment) Open(start attach.StoreStart) (attach.StoreProof, error) {
+	if err := a.open(start); err != nil {
 		return attach.StoreProof{}, fmt.Errorf("clusterkit: open the store: %w", err)
 	}
-	return attach.StoreProof{IsChecked: isVolatile || a.bookmarks != nil, Incarnation: a.predecessor}, nil
+	return attach.StoreProof{IsChecked: start.IsVolatile || a.bookmarks != nil, Incarnation: a.predecessor}, nil
 }
 
-func (s *Store) open(start uint64, isVolatile bool, recordLoss func() error) (err error) {
+func (s *Store) open(start attach.StoreStart) error {
+	bookmarker, hasBookmark := s.backend.(Bookmarker)
+	if !hasBookmark && !start.IsVolatile && !s.isInDataDir {
+		return errNoBookmark
+	}
+	s.admission.start = start
 	if err := os.MkdirAll(s.tempDir, 0o700); err != nil {
 		return err
 	}
@@ -57,24 +62,41 @@ func (s *Store) open(start uint64, isVolatile bool, recordLoss func() error) (er
 	}
 
 	path := filepath.Join(s.host.DataDir(), recordFile)
-	bookmarker, hasBookmark := s.backend.(Bookmarker)
-	if !hasBookmark || isVolatile {
+	if !hasBookmark || start.IsVolatile {
 		// A later build must not compare the database with a bookmark that this one has not advanced.
 		if err := os.Remove(path); err != nil && !errors.Is(err, fs.ErrNotExist) {
 			return err
 		}
 		path = ""
 	}
-	if !hasBookmark {
-		return nil
+	if hasBookmark {
+		s.bookmarks = s.newBookmarkTracker(bookmarker, path, start)
 	}
-	s.bookmarks = &bookmarkTracker{
-		backend: bookmarker, path: path, start: start, recordLoss: recordLoss, logger: s.logger, calls: s.calls,
+	if start.ClusterID != "" || start.IsVolatile {
+		return s.takeDatabase(start.ClusterID)
+	}
+	_, err := s.readBookmark(s.lifetime) // Admit does the rest.
+	return err
+}
+
+func (s *Store) newBookmarkTracker(backend Bookmarker, path string, start attach.StoreStart) *bookmarkTracker {
+	return &bookmarkTracker{
+		backend: backend, path: path, start: start.Count, recordLoss: start.RecordLoss, logger: s.logger, calls: s.calls,
 		stateForCrash: s.stateForCrash, clusterID: func() string { return s.ownership.Topology().ClusterID },
 		clusterVersion: func() int { return s.ownership.Topology().ClusterVersion },
 		writing:        make(chan struct{}, 1), saved: make(map[int]savedProgress),
+		foreign: make(chan struct{}, 1),
 	}
-	err = s.within(s.lifetime, 2*probeTimeout, func(ctx context.Context) error {
+}
+
+// takeDatabase makes the database that of a cluster's node, and lets Run begin.
+func (s *Store) takeDatabase(clusterID string) error {
+	if s.bookmarks == nil {
+		close(s.admission.done)
+		return nil
+	}
+	s.bookmarks.owner = clusterID
+	err := s.within(s.lifetime, 2*probeTimeout, func(ctx context.Context) error {
 		state, err := s.bookmarks.open(ctx, s.ownership.StoreGeneration())
 		if err != nil {
 			return err
@@ -82,11 +104,15 @@ func (s *Store) open(start uint64, isVolatile bool, recordLoss func() error) (er
 		s.inherit(state)
 		return s.bookmarks.advance(ctx)
 	})
-	if fsutil.IsDiskFull(err) {
+	switch {
+	case errors.Is(err, errForeignDatabase):
+		return err
+	case fsutil.IsDiskFull(err):
 		return fmt.Errorf("%w; free some space, and start the node again", err)
-	} else if err != nil {
+	case err != nil:
 		return fmt.Errorf("%w; start the database before the node", err)
 	}
+	close(s.admission.done)
 	return nil
 }
 
@@ -157,6 +183,10 @@ func (s *Store) within(ctx context.Context, timeout time.Duration, f func(contex
 // Run implements attach.Store.
 func (a attachment) Run(ctx context.Context) error {
 	defer a.endApplies()
+	defer a.endLifetime()
+	if !a.awaitAdmission(ctx) {
+		return nil
+	}
 	a.goroutines.Go(a.applyQueue)
 	a.goroutines.Go(a.repeatFailedChanges)
 	a.goroutines.Go(a.repairFollowers)
@@ -165,7 +195,9 @@ func (a attachment) Run(ctx context.Context) error {
 	for _, serve := range a.servers {
 		a.goroutines.Go(serve)
 	}
+	var foreign <-chan struct{}
 	if a.bookmarks != nil {
+		foreign = a.bookmarks.foreign
 		a.goroutines.Go(a.probeDatabase)
 		a.goroutines.Go(a.advanceBookmark)
 		a.goroutines.Go(a.checkReads)
@@ -173,7 +205,11 @@ func (a attachment) Run(ctx context.Context) error {
 			a.goroutines.Go(func() { a.dropLeftovers(former) })
 		}
 	}
-	<-ctx.Done()
+	select {
+	case <-foreign:
+		return fmt.Errorf("clusterkit: the store's database was replaced: %w", errForeignDatabase)
+	case <-ctx.Done():
+	}
 	a.endLifetime()
 	if !errors.Is(context.Cause(ctx), clusterkit.ErrStopped) {
 		return nil

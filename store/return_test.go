@@ -265,38 +265,27 @@ func TestReturn_AnOldVolumeNeverWinsAgainstARunningNode(t *testing.T) {
 	}
 }
 
-func TestReturn_WithoutDataDirDropsOnlyTheRowsOfItsOwnCluster(t *testing.T) {
-	for _, isOwn := range []bool{true, false} {
-		t.Run(fmt.Sprint("own=", isOwn), func(t *testing.T) {
-			run(t, setup{nodes: 4}, func(t *testing.T, l *lab) {
-				l.fill("key")
-				l.Kill(1)
-				if err := os.RemoveAll(l.DataDir(1)); err != nil {
-					t.Fatal(err)
-				}
-				kept := l.databases[1].dump()
-				for partition := range 6 { // The node cannot get all of these back.
-					kept.rows[partition] = map[string]string{l.keyIn(partition, "key"): "value"}
-				}
-				if !isOwn {
-					kept.bookmark += "0"
-				}
-				l.databases[1].restore(kept)
-				l.start(1)
-				time.Sleep(time.Minute)
-				l.awaitHealth()
-				leftovers := 0
-				for partition := range l.databases[1].dump().rows {
-					if !l.isInSync(partition, 1) {
-						leftovers++
-					}
-				}
-				if (leftovers == 0) != isOwn {
-					t.Errorf("the node has kept %d partitions that it does not hold", leftovers)
-				}
-			})
-		})
-	}
+func TestReturn_WithoutDataDirDropsThePartitionsThatItNoLongerHolds(t *testing.T) {
+	run(t, setup{nodes: 4}, func(t *testing.T, l *lab) {
+		l.fill("key")
+		l.Kill(1)
+		if err := os.RemoveAll(l.DataDir(1)); err != nil {
+			t.Fatal(err)
+		}
+		kept := l.databases[1].dump()
+		for partition := range 6 { // The node cannot get all of these back.
+			kept.rows[partition] = map[string]string{l.keyIn(partition, "key"): "value"}
+		}
+		l.databases[1].restore(kept)
+		l.start(1)
+		time.Sleep(time.Minute)
+		l.awaitHealth()
+		for partition := range l.databases[1].dump().rows {
+			if !l.isInSync(partition, 1) {
+				t.Errorf("the node has kept partition %d, which it does not hold", partition)
+			}
+		}
+	})
 }
 
 func TestBookmark_RevealsADatabaseThatIsReplacedWhileItsNodeRuns(t *testing.T) {

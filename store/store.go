@@ -36,7 +36,8 @@ type Change struct {
 	Data []byte
 }
 
-// Backend is the database of one node. It may also be a [Bookmarker] and a [Splitter].
+// Backend is the database of one node. If its data is on disk, it must also be a [Bookmarker], unless
+// Options.InDataDir is set. It may be a [Splitter] and an [EmptyChecker].
 //
 // The calls of Apply, Load and Drop for one partition never overlap. All other calls may, and so may your own reads.
 // A method must change nothing after it has returned, so wait for a slow database instead of giving up on it.
@@ -53,6 +54,7 @@ type Backend interface {
 	Apply(ctx context.Context, changes []Change) error
 	// Save writes the data of a partition, in any format that Load reads. Apply runs concurrently, and the output
 	// may have any of its changes, so a scan in pages is as good as a snapshot. ctx ends when the copy is abandoned.
+	// A node also calls it before it first joins a cluster; see [EmptyChecker].
 	Save(ctx context.Context, partition int, to io.Writer) error
 	// Load replaces the data of a partition with what Save has written on another node, or for a backup. It is called
 	// only when all of that has arrived, and need not be atomic. With StorageDurable, it returns nil only when the data
@@ -65,13 +67,13 @@ type Backend interface {
 }
 
 // Bookmarker is a [Backend] that keeps a string of at most 64 ASCII bytes for the store, with its data, so
-// that emptying or restoring the data also affects the string. Implement it for any database that outlives the process.
+// that emptying or restoring the data also affects the string. Start refuses a durable store without one.
 //
 // The bookmark shows that the database is still the one that the node has written to. So a node that restarts
 // fetches only the changes that it has missed, and after a power failure writes wait for no copy, unless the program
 // has other replicated data too. And if someone empties the database or restores an old dump, the node notices that,
-// serves nothing from it, and copies its partitions again. Without a bookmark, each restart copies everything, and you
-// must call ClusterKit.ReportDataLoss yourself.
+// serves nothing from it, and copies its partitions again. The bookmark also names its cluster, and the
+// nodes of any other cluster refuse that database.
 //
 // The store reads the bookmark before the node joins, and Start fails if it cannot. It then reads it twice a second,
 // and reports clusterkit.ImpairmentStoreDown while that fails. To keep reads from seeing a database that was emptied
@@ -103,6 +105,9 @@ type Options struct {
 	// during it. It needs room for the partitions that the node copies concurrently, which NodeCopies limits.
 	// Default: Options.DataDir of the node.
 	TempDir string
+	// InDataDir states that all data of the backend is inside Options.DataDir of the node, and is never deleted or
+	// restored without it. A durable backend then need not be a [Bookmarker], but each restart copies its partitions.
+	InDataDir bool
 }
 
 // Store replicates the [Backend] of one node. Its methods may be called concurrently.
@@ -114,6 +119,9 @@ type Store struct {
 	logger    *slog.Logger
 	tempDir   string
 	servers   []func() // accept the streams of other nodes
+
+	isInDataDir bool // Options.InDataDir
+	admission   admission
 
 	// lifetime ends when the node stops. The calls of Apply may then still finish, until applyCtx ends.
 	lifetime, applyCtx      context.Context
@@ -165,8 +173,9 @@ func New(node *clusterkit.ClusterKit, backend Backend, options Options) (*Store,
 	}
 	host := attach.Of(node)
 	s := &Store{
-		node: node, host: host, backend: backend, logger: host.Logger(),
+		node: node, host: host, backend: backend, logger: host.Logger(), isInDataDir: options.InDataDir,
 		tempDir:    cmp.Or(options.TempDir, host.DataDir()),
+		admission:  admission{done: make(chan struct{})},
 		calls:      newCallMonitor(host.Logger()),
 		queued:     make(chan struct{}, 1),
 		changed:    make(chan struct{}, 1),
@@ -188,7 +197,9 @@ func New(node *clusterkit.ClusterKit, backend Backend, options Options) (*Store,
 	s.lifetime, s.endLifetime = context.WithCancel(context.Background())
 	s.applyCtx, s.endApplies = context.WithCancel(context.Background())
 	s.incoming = make(map[int]*incomingPartition)
-	host.API().ServeStore(ckhttp.StoreEndpoints{Export: s.serveExport, Restore: s.serveRestore})
+	host.API().ServeStore(ckhttp.StoreEndpoints{
+		Export: s.serveExport, Restore: s.serveRestore, Database: s.describeDatabase,
+	})
 	host.AddMetrics(s.collectMetrics)
 	node.OnTransition(s.onTransition)
 	if splitter, ok := backend.(Splitter); ok {

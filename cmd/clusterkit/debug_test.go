@@ -240,7 +240,7 @@ func (emptyBackend) Drop(context.Context, int) error             { return nil }
 func TestDebug_HasTheCountersOfAStore(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		c := clustertest.NewCluster(t, 1, func(node *clusterkit.ClusterKit) *store.Store {
-			s, err := store.New(node, emptyBackend{}, store.Options{})
+			s, err := store.New(node, emptyBackend{}, store.Options{InDataDir: true})
 			mustSucceed(t, err)
 			return s
 		})

@@ -6,8 +6,8 @@ import (
 	bolt "go.etcd.io/bbolt"
 )
 
-// These two methods are optional. With them, a restarted node fetches only the changes that it has missed, and notices
-// if someone has replaced its file.
+// With the bookmark, a restarted node fetches only the changes that it has missed, and notices if someone has replaced
+// its file.
 
 var bookmarkName = []byte("bookmark") // of the bucket and of its only key
 

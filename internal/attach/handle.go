@@ -69,14 +69,29 @@ type Node interface {
 
 // Store is what a node needs from package store, besides its hooks.
 type Store interface {
-	// Open is called once, before the node joins. start counts the starts of DataDir. recordLoss is ReportDataLoss
-	// without the wait for the commit.
-	Open(start uint64, isVolatile bool, recordLoss func() error) (StoreProof, error)
+	// Open is called once, before the node serves HTTP or joins.
+	Open(StoreStart) (StoreProof, error)
+	// Admit precedes each attempt to join a cluster. partitions is its size, or 0 if the node is about to create it, or
+	// has it in DataDir. After ErrNotReady the node tries again, and any other error stops it.
+	Admit(ctx context.Context, clusterID string, partitions int, ask AskMembers) error
 	// Run follows a successful Open. It returns once ctx has ended, with the cause ErrStopped after a graceful stop.
 	Run(ctx context.Context) error
 	// Problems returns the methods of the store that fail or hang, and Counts its counters. Neither blocks.
 	Problems() []topology.ServiceProblem
 	Counts() map[string]uint64
+}
+
+// AskMembers returns the responses of the other initial members of a new cluster, by ID. A silent one has a zero value.
+type AskMembers func() map[string]ckhttp.JoinInfo
+
+// StoreStart is what a node tells its Store.
+type StoreStart struct {
+	ClusterID  string       // of DataDir, or ""
+	Count      uint64       // the starts of DataDir
+	Partitions int          // of a cluster that the node would create
+	MayImport  bool         // whether such a cluster would begin with this node alone
+	IsVolatile bool         // whether Options.Storage is StorageVolatile
+	RecordLoss func() error // ReportDataLoss without the wait for the commit
 }
 
 // StoreProof is what a Store has found out about its data.

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 
+	"github.com/skshohagmiah/clusterkit/internal/attach"
 	"github.com/skshohagmiah/clusterkit/internal/topology"
 	"github.com/skshohagmiah/clusterkit/raftstore"
 	"github.com/skshohagmiah/clusterkit/raftstore/fsm"
@@ -52,10 +53,14 @@ func (n *Node) openOwnStore() error {
 	if store == nil {
 		return nil
 	}
-	isVolatile := n.config.Storage == topology.StorageVolatile
-	proof, err := (*store).Open(n.identity.Incarnation(), isVolatile, func() error {
-		_, err := n.beginStoreGeneration()
-		return err
+	proof, err := (*store).Open(attach.StoreStart{
+		ClusterID: n.identity.ClusterID(), Count: n.identity.Incarnation(), Partitions: n.config.Cluster.PartitionCount,
+		MayImport:  n.config.BootstrapExpect <= 1 && !n.config.ForwardOnly,
+		IsVolatile: n.config.Storage == topology.StorageVolatile,
+		RecordLoss: func() error {
+			_, err := n.beginStoreGeneration()
+			return err
+		},
 	})
 	if err != nil {
 		return err

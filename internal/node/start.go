@@ -155,6 +155,11 @@ func (n *Node) joinCluster(ctx context.Context, j *join.Joiner) (permanent bool,
 	if err != nil {
 		return join.IsPermanent(err), err
 	}
+	if store := n.problems.Store.Load(); store != nil {
+		if err := (*store).Admit(ctx, target.ClusterID, target.Partitions, target.AskMembers); err != nil {
+			return !errors.Is(err, ErrNotReady), err
+		}
+	}
 	err = n.startMember(j, target)
 	return err != nil && !listen.IsAwaitingAddress(err), err
 }

@@ -119,6 +119,10 @@ type Target struct {
 	Bootstrap bool
 	// Seeds are the gossip addresses of known members.
 	Seeds []string
+	// Partitions is the size of a cluster that the node joins for the first time.
+	Partitions int
+	// AskMembers is set if the node creates the cluster with InitialMembers. It is an attach.AskMembers.
+	AskMembers func() map[string]ckhttp.JoinInfo
 	// ClusterMismatch is set if JoinAddr and DataDir belong to different clusters. It is fatal only
 	// if the cluster in DataDir has no other members. Otherwise the node rejoins that cluster.
 	ClusterMismatch error
@@ -256,7 +260,15 @@ func (j *Joiner) joinInitialMembers(ctx context.Context, members []config.Member
 		return Target{}, fmt.Errorf("%d of the %d expected InitialMembers are reachable: %w", withoutCluster,
 			j.config.BootstrapExpect, errors.Join(errs...))
 	}
-	return j.prepareBootstrap(ctx) // If it is recalled, the node joins once a member responds.
+	target, err := j.prepareBootstrap(ctx) // If it is recalled, the node joins once a member responds.
+	target.AskMembers = func() map[string]ckhttp.JoinInfo {
+		responses := make(map[string]ckhttp.JoinInfo)
+		for _, other := range members[1:] {
+			responses[other.ID], _ = j.fetchJoinInfo(ctx, other.Addr)
+		}
+		return responses
+	}
+	return target, err
 }
 
 // join fetches the join information from the members at the given HTTP addresses,
@@ -285,5 +297,5 @@ func (j *Joiner) join(ctx context.Context, addrs ...string) (Target, error) {
 		return Target{}, fmt.Errorf("%w: %w", ErrRefused, err)
 	}
 	j.foundCluster = true
-	return Target{ClusterID: info.ClusterID, Seeds: info.GossipAddrs}, nil
+	return Target{ClusterID: info.ClusterID, Seeds: info.GossipAddrs, Partitions: info.Config.PartitionCount}, nil
 }
