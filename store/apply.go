@@ -49,8 +49,9 @@ type write struct {
 	token ownership.Token
 	// isRepeat says that the store has made the call, to repeat a failed change.
 	isRepeat bool
-	// Store.mu guards these two fields.
+	// Store.mu guards these three fields.
 	isApplied, isAbandoned bool
+	term                   *term // in which the write has made its key unsettled, or nil
 
 	done        chan struct{} // closed when the next two fields are set
 	replication *ownership.Replication
@@ -97,6 +98,9 @@ func (s *Store) enqueueWrite(w *write, change Change) (*partition, error) {
 		return nil, fmt.Errorf("%w: %s has a new epoch: write again", clusterkit.ErrUnavailable, w.token.PartitionID)
 	case p.isStuck():
 		return nil, errApplyHangs(p.index)
+	}
+	if w.term = s.termLocked(w.token); w.term != nil {
+		s.unsettleLocked(w.term, change.Key).isWriting = true
 	}
 	p.queued++
 	s.queue = append(s.queue, queuedChange{entry: entry{Change: change}, partition: p, write: w})
@@ -283,7 +287,7 @@ func (s *Store) record(queued []queuedChange) {
 		c := &queued[i]
 		switch w := c.write; {
 		case w == nil:
-			c.partition.progress = c.partition.progress.after(c.step, c.err == nil)
+			s.followLocked(c)
 		case c.err == nil:
 			c.step = c.partition.advance(w.token.Epoch)
 			s.forgetFailedLocked(c.partition, c.Key)

@@ -52,6 +52,8 @@ func (s *Store) open(start attach.StoreStart) error {
 		compareProtocol: s.serveComparison,
 		witnessProtocol: s.serveWitness,
 		backupProtocol:  s.servePrimaryCall,
+
+		progressProtocol: s.serveProgress,
 	}
 	for protocol, handle := range handlers {
 		listener, err := s.host.ListenStream(protocol) // The node closes it.
@@ -128,7 +130,7 @@ func (s *Store) inherit(state savedState) {
 	for index, saved := range state.Replicas {
 		p := s.partitionLocked(index)
 		p.progress = progress{isKnown: true, complete: saved.Complete, newest: saved.Newest, unsureIn: saved.UnsureIn}
-		p.isAssumed = false
+		p.isAssumed, p.hasRestarted = false, true
 	}
 }
 

@@ -35,6 +35,8 @@ const (
 	compareProtocol = "clusterkit/store/compare/1"
 	witnessProtocol = "clusterkit/store/witness/1"
 
+	progressProtocol = "clusterkit/store/progress/1"
+
 	envelopeBytes = 12 + stampBytes
 	replyBytes    = 9 + stampBytes
 	bufferBytes   = 64 << 10

@@ -25,6 +25,13 @@ type partition struct {
 	// failed has the node's own changes for which Apply has failed, by key. The backend may have stored them, and
 	// progress does not count them.
 	failed map[string]*failedChange
+	// loose has the changes beyond progress.complete. It is nil if progress is exact, or if they are unknown.
+	loose *looseChanges
+	// One of these is true from a restart until the replica copies or is promoted: with a saved progress, or in a store
+	// without a bookmark.
+	hasRestarted, hasForgotten bool
+
+	term *term // nil unless the node is the primary
 
 	// These fields decide which changes the replica accepts; see judge.
 	epoch         uint64   // the highest that the node has seen
@@ -165,7 +172,10 @@ func (s *Store) onTransition(ctx context.Context, t clusterkit.Transition) error
 	// The first replicas of a partition are in sync without a copy. Any other may have data from an earlier life.
 	isFirstReplica := !t.Resumed && (t.After == clusterkit.RolePrimary || t.After == clusterkit.RoleReplica)
 	if p.isAssumed && !isFirstReplica {
-		p.progress = progress{}
+		p.progress, p.hasForgotten = progress{}, s.bookmarks == nil && t.Resumed
+	}
+	if p.term != nil && p.term.epoch < t.Epoch {
+		s.endTermLocked(p)
 	}
 	p.isAssumed, p.hasRole, p.strayVersion = false, t.After != clusterkit.RoleNone, 0
 	if t.After == clusterkit.RoleNone {
@@ -199,6 +209,7 @@ func (s *Store) promote(ctx context.Context, t clusterkit.Transition) error {
 			return false
 		}
 		s.giveUpOlderLocked(p, t.Epoch)
+		s.inheritLocked(p, t.Epoch)
 		p.promotedIn = t.Epoch
 		p.lead(t.Epoch)
 		return true
@@ -237,7 +248,12 @@ func (s *Store) loadPartition(ctx context.Context, index int, from io.Reader) er
 
 // eraseProgress precedes Load and Drop. After a crash during either, no process may catch up from the old position.
 func (s *Store) eraseProgress(ctx context.Context, index int) error {
-	s.giveUpLocked(s.lockPartition(index))
+	p := s.lockPartition(index)
+	s.giveUpLocked(p)
+	p.hasRestarted, p.hasForgotten = false, false
+	if p.term != nil { // A restore replaces the data, so no read may resend an earlier change.
+		s.publishLocked(s.beginTermLocked(p, p.term.epoch))
+	}
 	s.mu.Unlock()
 	return s.bookmarks.erase(ctx, index)
 }
@@ -264,6 +280,7 @@ func (s *Store) split(ctx context.Context, splitter Splitter, split clusterkit.S
 			inherited = progress{}
 		}
 		parent.progress, child.progress, child.isAssumed = inherited, inherited, parent.isAssumed
+		child.hasForgotten = parent.hasForgotten
 		return nil
 	})
 }

@@ -19,7 +19,7 @@ import (
 //
 // Suppose that the databases of both followers fail for a moment, and miss change 6. That write fails, and takes
 // neither out, because the primary could be the faulty one. The followers have every acknowledged write, so they are in
-// sync. But reads see change 6, and it would vanish in the next failover.
+// sync. But the replicas differ, and change 6 would vanish in the next failover, unless a read has resent it.
 //
 // So after a failed send, and whenever a partition has changed in the topology, the primary compares positions with its
 // followers. It takes out one that differs, without blame, and that replica catches up or copies like any other. The
@@ -128,6 +128,7 @@ type comparison struct {
 	target
 	occasion  occasion
 	standings map[string]standing // of the in-sync followers, by node ID
+	unsettled []*failedChange     // those that are safe if all followers are equal
 }
 
 // repairFollowers runs until the node stops.
@@ -140,6 +141,7 @@ func (s *Store) repairFollowers() {
 		for index, c := range due {
 			if c.isUnanimous() {
 				agreed[index] = c.occasion
+				s.settle(c.unsettled)
 			}
 		}
 		s.beginRepairs(t, due)
@@ -169,6 +171,9 @@ func (s *Store) dueComparisons(t *topology.Topology, agreed map[int]occasion) ma
 		if isLeading {
 			c.target = target{Epoch: known.Epoch, At: p.lead(known.Epoch)}
 			c.occasion = occasion{partitionVersion: known.Version, failedSends: failedSends, newSeries: p.newSeries}
+			if agreed[known.Index] != c.occasion {
+				c.unsettled = p.numberedChangesLocked(known)
+			}
 		}
 		s.mu.Unlock()
 		if !isLeading || agreed[known.Index] == c.occasion {

@@ -17,8 +17,8 @@ import (
 // Failed changes
 //
 // Suppose that the primary's database commits a change, and its response is lost. Apply fails, so the change gets no
-// number and reaches no follower. But reads on the primary see it. The primary cannot ask its backend what a key holds,
-// so it repeats the change until Apply succeeds, or until a later write of the key has replaced it.
+// number and reaches no follower. The primary cannot ask its backend what a key holds, so it repeats the change until
+// Apply succeeds, or until a later write of the key has replaced it.
 //
 // If it cannot, because it has lost the role or has too many such changes, it gives up. Its data then matches no
 // position, so the replicas become equal by a copy.
@@ -37,7 +37,7 @@ const (
 
 var errReplaced = errors.New("the failed change is obsolete")
 
-// failedChange is a change of this node for which Apply has failed. It is immutable.
+// failedChange is a change of this node for which Apply or the replication has failed. It is immutable.
 type failedChange struct {
 	Change
 	epoch uint64 // in any other, the key may have writes that this node lacks
@@ -75,6 +75,7 @@ func (s *Store) giveUpLocked(p *partition) {
 		s.failedBytes -= f.size()
 	}
 	p.progress, p.failed = progress{}, nil
+	s.dropLooseLocked(p)
 }
 
 // giveUpOlderLocked gives up if a replica has a failed change from before an epoch. The caller holds s.mu.
@@ -141,7 +142,7 @@ func (s *Store) repeatAll(changes []*failedChange) bool {
 // repeat writes a failed change again, unless it is obsolete. It locks the key like any write, so the change cannot
 // appear between the read of an update and its change.
 func (s *Store) repeat(ctx context.Context, f *failedChange) error {
-	return s.write(ctx, f.Key, true, func(_ context.Context, token ownership.Token) ([]byte, error) {
+	return s.write(ctx, f.Key, kindRepeat, func(_ context.Context, token ownership.Token) ([]byte, error) {
 		p := s.lockPartition(token.Partition)
 		defer s.mu.Unlock()
 		if p.failed[f.Key] != f || token.Epoch != f.epoch {

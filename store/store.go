@@ -15,7 +15,6 @@ import (
 	"github.com/skshohagmiah/clusterkit/hooks/ownership"
 	ckhttp "github.com/skshohagmiah/clusterkit/http"
 	"github.com/skshohagmiah/clusterkit/internal/attach"
-	"github.com/skshohagmiah/clusterkit/internal/outcome"
 	"github.com/skshohagmiah/clusterkit/internal/util/wakeup"
 )
 
@@ -154,6 +153,10 @@ type Store struct {
 	generation uint64 // the node's store generation, to which the progress of the partitions belongs
 	// failedBytes is the memory of the failed changes of all partitions.
 	failedBytes int
+	// unsettledBytes and looseBytes are the same for the last changes of unsettled keys, and for loose changes.
+	unsettledBytes, looseBytes int
+
+	hints hints
 
 	incoming map[int]*incomingPartition // the latest restore of each partition; mu guards it
 }
@@ -224,12 +227,12 @@ func New(node *clusterkit.ClusterKit, backend Backend, options Options) (*Store,
 //
 // Any other error matches ErrUnknown, and also the error of Apply if that was the cause. The change may then have taken
 // effect, or take effect until the next write of the key succeeds, so write again. The store makes its replicas equal
-// by itself, but the change can vanish if the primary changes before that.
+// by itself. A failover can undo the change before that, but not after [Store.Read] has returned it.
 func (s *Store) Write(ctx context.Context, key string, change []byte) error {
 	if err := checkSize(key, change); err != nil {
 		return err
 	}
-	return s.write(ctx, key, false, func(context.Context, ownership.Token) ([]byte, error) {
+	return s.write(ctx, key, kindOwn, func(context.Context, ownership.Token) ([]byte, error) {
 		return bytes.Clone(change), nil
 	})
 }
@@ -241,51 +244,32 @@ func (s *Store) Write(ctx context.Context, key string, change []byte) error {
 // With a [Bookmarker], Update also reads the bookmark, and replicates nothing if the database has been emptied or that
 // read fails. Concurrent updates share the read.
 //
-// If decide returns an error, Update writes nothing, and returns that error. The context of decide ends with ctx, or
-// when the node loses the partition. Decide must not write the same key itself.
+// If decide returns an error, Update writes nothing, and returns that error. Like [Store.Read], it first makes sure
+// that a failover keeps what decide has read, and otherwise returns ErrUnavailable. The context of decide ends with
+// ctx, or when the node loses the partition. Decide must not write the same key itself.
 func (s *Store) Update(
 	ctx context.Context, key string, decide func(ctx context.Context, partition int) (change []byte, err error),
 ) error {
 	if decide == nil {
 		return fmt.Errorf("%w: Update needs a function", clusterkit.ErrInvalid)
 	}
-	return s.write(ctx, key, false, func(ctx context.Context, token ownership.Token) ([]byte, error) {
+	var refusedIn *ownership.Token // set if decide has refused because of what may be an unsettled change
+	err := s.write(ctx, key, kindOwn, func(ctx context.Context, token ownership.Token) ([]byte, error) {
+		if err := s.settleBeforeDecide(ctx, token, key); err != nil {
+			return nil, err
+		}
 		data, err := decide(ctx, token.Partition)
+		if err != nil && !s.hints.isSettled(token, key) {
+			refusedIn = new(token)
+		}
 		// If this finds a loss, the node loses the partition. That also replaces an error such as "no such account".
 		unconfirmed := s.confirmRead(ctx)
 		return bytes.Clone(data), cmp.Or(err, checkSize(key, data), unconfirmed)
 	})
-}
-
-// write locks a key, and applies and replicates the result of prepare, which it keeps. An error of prepare refuses the
-// write. A repeat does not wait for the followers, so that it blames none. A comparison finds one that has missed it.
-func (s *Store) write(
-	ctx context.Context, key string, isRepeat bool, prepare func(context.Context, ownership.Token) ([]byte, error),
-) error {
-	// ClusterKit.Write takes any error of its function for a partial write, so a refusal goes around it.
-	var refusal error
-	err := s.ownership.Write(ctx, key, func(ctx context.Context, token ownership.Token) (err error) {
-		if refusal = s.checkNotRestoring(); refusal != nil {
-			return nil
-		}
-		if refusal = s.awaitAbandoned(ctx, token.Partition); refusal != nil {
-			return nil
-		}
-		change := Change{Partition: token.Partition, Key: key}
-		if change.Data, refusal = prepare(ctx, token); refusal != nil {
-			return nil
-		}
-		replication, err := s.submit(ctx, &write{token: token, isRepeat: isRepeat}, change)
-		switch {
-		case err == nil && !isRepeat:
-			return replication.Wait(ctx)
-		case outcome.IsCertain(err):
-			refusal = err
-			return nil
-		}
-		return err
-	})
-	return cmp.Or(err, refusal) // If the node has lost the partition, prepare may have read old data.
+	if refusedIn != nil && !errors.Is(err, clusterkit.ErrUnknown) {
+		return cmp.Or(s.awaitSettled(ctx, *refusedIn, key), err)
+	}
+	return err
 }
 
 func checkSize(key string, data []byte) error {

@@ -66,7 +66,7 @@ func (m *Manager) tryWrite(
 	err = write(writeCtx, Token{PartitionID: p.ID, Partition: p.Index, Epoch: p.Epoch})
 	if err == nil {
 		m.awaitEndOfGap(ctx)
-		err = m.confirmReplicas(ctx, p)
+		err = m.ConfirmReplicas(ctx, p)
 	}
 
 	after := m.view.Load()
@@ -81,12 +81,12 @@ func (m *Manager) tryWrite(
 	return true, err
 }
 
-// confirmReplicas returns nil if each replica that may be in-sync without a copy has a write that has just ended.
+// ConfirmReplicas returns nil if each replica that may be in-sync without a copy has a write that has just ended.
 // before is the partition at the start of that write.
 //
 // Suppose that node-2 fails before it has the write, and leaves the partition below its minimum. The write must fail
 // then, even if node-2 has returned since: it is readmitted because no write has succeeded without it.
-func (m *Manager) confirmReplicas(ctx context.Context, before *topology.Partition) error {
+func (m *Manager) ConfirmReplicas(ctx context.Context, before *topology.Partition) error {
 	v := m.view.Load()
 	if err := v.checkMinimum(ctx, before.Index); err != nil {
 		return err
@@ -95,7 +95,7 @@ func (m *Manager) confirmReplicas(ctx context.Context, before *topology.Partitio
 		if r.Readmitted && r.Session > before.Version {
 			return fmt.Errorf("%w: %s was out during the write: retry the write", topology.ErrUnknown, r.Node)
 		}
-		if r.UpToDate && v.topology.Node(r.Node).HasOwnStore() { // Only a promotion writes below the minimum.
+		if r.UpToDate && v.topology.Node(r.Node).HasOwnStore() { // The write was exempt from the minimum.
 			mark := fsm.MarkReplica{Partition: before.Index, Epoch: before.Epoch, Node: r.Node, Session: r.Session}
 			if err := m.config.Commit(ctx, mark); err != nil {
 				return err
@@ -105,6 +105,14 @@ func (m *Manager) confirmReplicas(ctx context.Context, before *topology.Partitio
 	return nil
 }
 
+type ignoreMinimumKey struct{}
+
+// IgnoreMinimum returns a context whose writes need all in-sync replicas, however few they are. It suits a write that
+// only repeats what the primary has. A replica that is out during such a write is not readmitted without a copy.
+func IgnoreMinimum(ctx context.Context) context.Context {
+	return context.WithValue(ctx, ignoreMinimumKey{}, true)
+}
+
 // checkMinimum returns topology.ErrUnavailable if a partition has too few in-sync replicas to accept a write.
 //
 // The writes of a promotion are exempt. After a full restart only the primary is in-sync, and the others may be unable
@@ -112,6 +120,9 @@ func (m *Manager) confirmReplicas(ctx context.Context, before *topology.Partitio
 func (v *view) checkMinimum(ctx context.Context, partition int) error {
 	t, p := v.topology, v.topology.Partitions[partition]
 	if p.Primary != v.nodeID || !t.LacksMinimum(p) || !t.Node(v.nodeID).DeclaresStore() {
+		return nil
+	}
+	if ctx.Value(ignoreMinimumKey{}) != nil {
 		return nil
 	}
 	if call := v.promotions[partition].Load(); call != nil && ctx.Value(promotionKey{}) == call &&
