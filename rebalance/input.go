@@ -18,6 +18,9 @@ const (
 	standInDelay = 30 * time.Second
 	// positionTimeout is how long an offline partition waits for a running replica to report its position.
 	positionTimeout = 30 * time.Second
+	// successorTimeout replaces positionTimeout in a failover, where an in-sync replica could serve immediately.
+	// It is shorter than the time for which Read and Write wait for a primary.
+	successorTimeout = 3 * time.Second
 	// splitTimeout replaces handoverTimeout while partitions are being split. It is short because a split
 	// blocks all writes.
 	splitTimeout = 150 * time.Millisecond

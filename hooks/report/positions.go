@@ -7,6 +7,7 @@ import (
 	"slices"
 	"sync"
 	"sync/atomic"
+	"time"
 
 	"github.com/skshohagmiah/clusterkit/internal/attach"
 	"github.com/skshohagmiah/clusterkit/internal/node/membership"
@@ -15,6 +16,13 @@ import (
 	"github.com/skshohagmiah/clusterkit/internal/util/wakeup"
 	"github.com/skshohagmiah/clusterkit/raftstore/fsm"
 	"github.com/skshohagmiah/clusterkit/raftstore/propose"
+)
+
+const (
+	// maxPositionReads limits the concurrent calls of OnPosition, each of which may need a database connection.
+	maxPositionReads = 16
+	// positionBatchDelay is how long a result of OnPosition waits for slower calls. The next report repeats those.
+	positionBatchDelay = 250 * time.Millisecond
 )
 
 // Positions provides the positions of the tables or of the application's data. A program cannot have both, because
@@ -60,30 +68,53 @@ func (s *Positions) collect(
 ) (_ map[int]fsm.PositionReport, fault error) {
 	tablesCtx, cancel := context.WithTimeout(ctx, membership.RegistrationTimeout) // Callback may take longer.
 	defer cancel()
-	reports := make(map[int]fsm.PositionReport)
+	ctx, endRound := context.WithCancel(ctx)
+	defer endRound()
+	var reads sync.WaitGroup
+	var mu sync.Mutex // guards reports and fault
+	reports, slots := make(map[int]fsm.PositionReport), make(chan struct{}, maxPositionReads)
+	start := time.Now()
 	for i, p := range t.Partitions {
 		if !p.NeedsPosition(nodeID) || ctx.Err() != nil {
 			continue
 		}
-		position := fsm.PositionReport{Epoch: p.Epoch}
-		var err error
-		if s.Tables != nil {
-			position.Last, position.Committed, err = s.Tables.Position(tablesCtx, i, t.Version)
-		} else {
-			position.Last, err = s.Read(ctx, i)
-		}
-		if err != nil {
-			fault = err
-			continue
-		}
-		reports[i] = position
+		slots <- struct{}{}
+		reads.Go(func() {
+			defer func() { <-slots }()
+			position := fsm.PositionReport{Epoch: p.Epoch}
+			var err error
+			if s.Tables != nil {
+				position.Last, position.Committed, err = s.Tables.Position(tablesCtx, i, t.Version)
+			} else if position.Last, err = s.Read(ctx, i); err == nil {
+				time.AfterFunc(positionBatchDelay, endRound)
+			}
+			mu.Lock()
+			defer mu.Unlock()
+			if err == nil {
+				reports[i] = position
+			} else if ctx.Err() == nil || time.Since(start) > time.Second { // Cutting a call short is no fault.
+				fault = err
+			}
+		})
 	}
+	reads.Wait()
 	return reports, fault
 }
 
-// ReportPositions proposes the log positions that t requests from this node.
+// ReportPositions proposes the log positions that t requests from this node. It stops waiting for OnPosition when the
+// cluster does, so that a call that hangs affects neither later reports nor a registration.
 func (r *Reporter) ReportPositions(ctx context.Context, t *topology.Topology) {
-	reports, err := r.Positions.collect(ctx, t, r.Self.ID)
+	requestCtx, endRequest := context.WithCancel(ctx)
+	var watcher sync.WaitGroup
+	watcher.Go(func() {
+		defer endRequest()
+		_ = r.Ownership.WaitUntil(requestCtx, func() (bool, error) {
+			return !r.Positions.IsRequested(r.Ownership.Topology(), r.Self.ID), nil
+		})
+	})
+	reports, err := r.Positions.collect(requestCtx, t, r.Self.ID)
+	endRequest()
+	watcher.Wait()
 	if err != nil && ctx.Err() == nil {
 		r.Logger.Error("reading the position of a replica failed; retrying", "error", err)
 	}

@@ -32,7 +32,7 @@ func Diff(before, after *Topology) []Change {
 func (p *Partition) equal(q *Partition) bool {
 	if p.Lost != q.Lost || p.Losses != q.Losses || p.ID != q.ID || p.Index != q.Index || p.Version != q.Version ||
 		p.Epoch != q.Epoch || p.Primary != q.Primary || p.PrimaryIncarnation != q.PrimaryIncarnation ||
-		p.Recovered != q.Recovered || p.LossIndex != q.LossIndex ||
+		p.Recovered != q.Recovered || p.LossIndex != q.LossIndex || p.FormerPrimary != q.FormerPrimary ||
 		!slices.Equal(p.Absentees, q.Absentees) || !slices.Equal(p.Replicas, q.Replicas) {
 		return false
 	}

@@ -124,7 +124,7 @@ func (t *Topology) CanElect(p *Partition) bool {
 	e, comparesPositions := t.Election(p)
 	isCandidate := func(r Replica) bool { return r.MayWin(t.Node(r.Node)) && !p.HasFullerReplica(&r) }
 	switch {
-	case !comparesPositions:
+	case !comparesPositions || p.FormerPrimary != "":
 		return t.HasServingInSync(p)
 	case !slices.ContainsFunc(p.Replicas, isCandidate):
 		return false

@@ -17,6 +17,9 @@ type Partition struct {
 	Primary string
 	// PrimaryIncarnation is the Node.Incarnation of the primary, or 0 if there is no primary.
 	PrimaryIncarnation uint64
+	// FormerPrimary is the ID of the last primary's node while a failover waits for the positions of the followers,
+	// and otherwise "". Primary is empty in that time, and an in-sync replica is ready to take over.
+	FormerPrimary string `json:",omitempty"`
 	// HandoverReason is the reason of the move that has started the current epoch, or "" if something else has, such as
 	// a failover. A node can apply all stages of a quick move together, and still has to show why the role has moved.
 	HandoverReason MoveReason `json:",omitempty"`

@@ -241,6 +241,11 @@ func (c Ack) applyRevoked(d *draft, p *topology.Partition) Outcome {
 		return d.markDrained(c.Partition)
 	}
 	p = d.mutablePartition(c.Partition)
+	if d.next.Node(move.From).Suspension.IsUnfit() && d.awaitsSuccessors(p, move.From) {
+		cancelMove(p, topology.MoveInvalidated) // The source's store may have failed to bring the target up to date.
+		d.clearPrimary(p)
+		return changed()
+	}
 	d.setPrimary(p, move.To)
 	p.HandoverReason = move.Reason
 	d.advanceMove(p, topology.MoveRevoked)

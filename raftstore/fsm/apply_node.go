@@ -353,7 +353,6 @@ func (d *draft) failNodes(failures []FailNode) {
 			continue
 		}
 		p = d.mutablePartition(i)
-		wasOffline := p.Primary == ""
 		if failed[p.Primary] {
 			d.clearPrimary(p)
 		}
@@ -365,8 +364,8 @@ func (d *draft) failNodes(failures []FailNode) {
 		switch {
 		case p.Primary != "":
 			d.demoteDownReplicas(p)
-		case !wasOffline:
-			d.failOver(p)
+		case p.FormerPrimary != "":
+			d.failOver(p, onlineOptions{})
 		}
 		if p.Primary == "" && !d.hasRestartingInSyncReplica(p) {
 			d.tryBringOnline(p, onlineOptions{})

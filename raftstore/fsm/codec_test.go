@@ -240,7 +240,7 @@ func TestCodec_HasOnlyTheReleasedFields(t *testing.T) {
 		fields = appendFields(fields, kind, reflect.TypeOf(command))
 	}
 	slices.Sort(fields)
-	golden.Format(t, "testdata/log/v13-fields.golden", []byte(strings.Join(fields, "\n")+"\n"))
+	golden.Format(t, "testdata/log/v14-fields.golden", []byte(strings.Join(fields, "\n")+"\n"))
 }
 
 // appendFields appends the JSON path and the kind of each scalar in a type.

@@ -10,7 +10,7 @@ import (
 
 // Elections
 //
-// An ordinary failover promotes an in-sync replica that has kept running, so it needs no evidence. A partition without
+// An ordinary failover promotes an in-sync replica that has kept running; see failover.go. A partition without
 // such a replica is offline. Its in-sync replicas have all restarted, and a restarted disk may be older than the
 // in-sync set says: it may have ignored an fsync, or come from a backup. The election therefore asks the data.
 //
@@ -85,8 +85,11 @@ type onlineOptions struct {
 	lossAccepted bool // every in-sync replica is permanently gone, so another replica may win
 }
 
-// tryBringOnline elects a primary for an offline partition, if it can.
+// tryBringOnline continues the failover of an offline partition, or else elects a primary if it can.
 func (d *draft) tryBringOnline(p *topology.Partition, opts onlineOptions) {
+	if p.FormerPrimary != "" && d.failOver(p, opts) {
+		return
+	}
 	reportsPositions := func(r topology.Replica) bool { return d.next.Node(r.Node).ReportsPositions }
 	if opts.lossAccepted && slices.ContainsFunc(p.Replicas, reportsPositions) {
 		p.Lost = true // The election may need replicas that are down now.

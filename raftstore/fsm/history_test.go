@@ -16,6 +16,7 @@ import (
 	"github.com/skshohagmiah/clusterkit/internal/testutil/bubble"
 	"github.com/skshohagmiah/clusterkit/internal/testutil/topologytest"
 	"github.com/skshohagmiah/clusterkit/internal/topology"
+	"github.com/skshohagmiah/clusterkit/internal/version"
 )
 
 // chooser returns a random number in [0, n). It is backed either by rapid, which can shrink a failure, or by a seeded
@@ -86,9 +87,9 @@ func (h *history) run(steps int) error {
 	if h.snapshot, err = EncodeSnapshot(h.topo); err != nil {
 		return err
 	}
-	first := []Command{Bootstrap{ClusterID: "c", Hash: "xxhash64", Config: topology.Config{
-		ClusterName: "test", PartitionCount: 1 + h.pick(8), ReplicationFactor: 1 + h.pick(4),
-	}}}
+	clusterVersion := version.FirstCluster + h.pick(2)
+	config := topology.Config{ClusterName: "test", PartitionCount: 1 + h.pick(8), ReplicationFactor: 1 + h.pick(4)}
+	first := []Command{Bootstrap{ClusterID: "c", Hash: "xxhash64", ClusterVersion: clusterVersion, Config: config}}
 	hooks, usesWrite := []topology.HookSet{topology.HookTransition, 0, 0}, h.pick(3) == 0
 	if usesWrite {
 		hooks = hooks[:1]
@@ -99,6 +100,7 @@ func (h *history) run(steps int) error {
 				ID: nodeName(i), UUID: nodeName(i) + "-0", Incarnation: 1, Weight: 1 + h.pick(3),
 				ReportsPositions: h.pick(3) != 0, RideThrough: time.Second,
 				Hooks: hooks[h.pick(len(hooks))], StoreUsesWrite: usesWrite,
+				MinClusterVersion: clusterVersion, MaxClusterVersion: clusterVersion,
 			},
 		})
 	}
@@ -360,6 +362,7 @@ func (h *history) randomRegistration(id string) Command {
 		n.Workloads = testWorkloads
 	}
 	n.RideThrough = time.Second
+	n.MinClusterVersion, n.MaxClusterVersion = h.topo.ClusterVersion, h.topo.ClusterVersion
 	n.ReportsPositions = h.pick(3) != 0
 	return RegisterNode{Node: n}
 }
@@ -538,6 +541,10 @@ func (h *history) checkCommandGuarantees(before, after *topology.Topology, c Com
 		return err
 	}
 	for i, next := range after.Partitions {
+		mayFailOver := after.ClusterVersion >= comparingVersion && next.Primary == "" && after.HasServingInSync(next)
+		if next.FormerPrimary != "" && !mayFailOver {
+			return fmt.Errorf("%s: fails over from %s, but must not wait for that", next.ID, next.FormerPrimary)
+		}
 		if next.Primary != "" {
 			key := [2]uint64{uint64(i), next.Epoch}
 			owner := fmt.Sprintf("%s %s@%d", next.Primary, after.Node(next.Primary).UUID, next.PrimaryIncarnation)
@@ -659,9 +666,9 @@ func checkInSyncReplicaSurvives(before, after *topology.Topology, prev, next *to
 	return fmt.Errorf("%s: no previously in-sync replica is still in-sync", prev.ID)
 }
 
-// checkOfflineKeepsInSyncSet verifies that a partition that went offline kept all its in-sync replicas.
+// checkOfflineKeepsInSyncSet verifies that a partition without a successor kept all its in-sync replicas.
 func checkOfflineKeepsInSyncSet(after *topology.Topology, prev, next *topology.Partition) error {
-	if next.Primary == "" && next.InSync() != prev.InSync() {
+	if next.Primary == "" && next.FormerPrimary == "" && next.InSync() != prev.InSync() {
 		return fmt.Errorf("%s: got %d in-sync replicas while offline, want %d", prev.ID, next.InSync(), prev.InSync())
 	}
 	return nil
@@ -706,6 +713,9 @@ func checkFailoverAgainstModel(before, after *topology.Topology, failedNode stri
 		primaries[p.Primary]++
 	}
 	for i, p := range before.Partitions {
+		if p.FormerPrimary != "" || after.Partitions[i].FormerPrimary != "" {
+			return nil // The positions decide, which the scripts test. That also changes the counts of primaries.
+		}
 		want := p.Primary
 		if want == failedNode {
 			want = ""

@@ -13,6 +13,7 @@ import (
 	"github.com/skshohagmiah/clusterkit/internal/testutil/golden"
 	"github.com/skshohagmiah/clusterkit/internal/testutil/topologytest"
 	"github.com/skshohagmiah/clusterkit/internal/topology"
+	"github.com/skshohagmiah/clusterkit/internal/version"
 )
 
 // TestScripts runs the data-driven tests in testdata/scripts. Each paragraph of a script has commands, a line "----",
@@ -22,7 +23,7 @@ import (
 // Each command line is one log entry, and the first has index 1. An omitted session, version or incarnation defaults
 // to the current value.
 //
-//	bootstrap partitions=2 rf=3
+//	bootstrap partitions=2 rf=3 [version=14]
 //	register a b [inc=2] [uuid=x] [weight=3]     one RegisterNode for each node
 //	         [volatile] [leaving]                set StorageVolatile, RegisterNode.Leaving
 //	         [tables] [on-disk]                  set Node.HasTables, Node.TablesOnDisk
@@ -117,15 +118,21 @@ func (s *script) parse(line string) []Command {
 	}
 	switch words[0] {
 	case "bootstrap":
-		return []Command{Bootstrap{ClusterID: "c", Hash: "xxhash64", Config: topology.Config{
+		config := topology.Config{
 			ClusterName: "test", PartitionCount: int(number("partitions", 1)), ReplicationFactor: int(number("rf", 3)),
-		}}}
+		}
+		return []Command{
+			Bootstrap{ClusterID: "c", Hash: "xxhash64", ClusterVersion: int(number("version", 0)), Config: config},
+		}
 	case "register":
 		var commands []Command
 		for _, id := range words[1:] {
 			n := topology.Node{
 				ID: id, UUID: "u-" + id, Incarnation: number("inc", 1), Weight: int(number("weight", 1)),
 				RaftAddr: id + ":9001", StoreGeneration: number("generation", 0),
+			}
+			if v := s.topo.ClusterVersion; v > version.FirstCluster {
+				n.MinClusterVersion, n.MaxClusterVersion = v, v
 			}
 			if u, ok := opts["uuid"]; ok {
 				n.UUID = u
@@ -291,6 +298,9 @@ func formatTopology(t *topology.Topology) string {
 		}
 		for _, absentee := range p.Absentees {
 			fmt.Fprintf(&b, "; %s missed the election at %d", absentee.Node, absentee.Resumed.Sequence)
+		}
+		if p.FormerPrimary != "" {
+			b.WriteString("; failing over from " + p.FormerPrimary)
 		}
 		if p.Lost {
 			b.WriteString("; lost")

@@ -1,6 +1,7 @@
 package events
 
 import (
+	"cmp"
 	"strings"
 
 	"github.com/skshohagmiah/clusterkit/internal/topology"
@@ -21,7 +22,7 @@ func (d *diff) comparePartition(oldPart, newPart *topology.Partition) {
 		}
 	}
 	addDataProblems(oldPart, newPart, as(public.EventPartitionChange))
-	if oldPart.Primary != newPart.Primary {
+	if lastPrimary(oldPart) != lastPrimary(newPart) {
 		addPrimaryChange(d.before, d.after, oldPart, newPart, as(public.EventPrimaryChange))
 	}
 	if newPart.Losses > oldPart.Losses {
@@ -80,33 +81,36 @@ func addReleasedPins(before, after *topology.Topology, oldPart, newPart *topolog
 	}
 }
 
+// lastPrimary makes a failover that waits for positions one event, at its end.
+func lastPrimary(p *topology.Partition) string { return cmp.Or(p.Primary, p.FormerPrimary) }
+
 // addPrimaryChange calls add with the cause of a partition's change of primary.
 func addPrimaryChange(before, after *topology.Topology, oldPart, newPart *topology.Partition, add addFunc) {
-	oldPrimary := after.Node(oldPart.Primary)
+	from, to := lastPrimary(oldPart), lastPrimary(newPart)
+	oldPrimary := after.Node(from)
 	switch {
-	case newPart.Primary == "":
-		add("went offline", "no in-sync replica is on a live node", oldPart.Primary, "", bad)
-	case oldPart.Primary == "":
-		add("came online", "", "", newPart.Primary, good)
+	case to == "":
+		add("went offline", "no in-sync replica is on a live node", from, "", bad)
+	case from == "":
+		add("came online", "", "", to, good)
 	case oldPrimary == nil || oldPrimary.State != topology.NodeActive:
-		why := oldPart.Primary + " was removed"
+		why := from + " was removed"
 		if oldPrimary != nil {
-			why = oldPart.Primary + " is down: " + describeDownReason(oldPrimary.Reason)
+			why = from + " is down: " + describeDownReason(oldPrimary.Reason)
 		}
-		add("failed over", why, oldPart.Primary, newPart.Primary, bad)
-	case oldPrimary.StoreGeneration > before.Node(oldPart.Primary).StoreGeneration:
-		add("failed over", oldPart.Primary+" lost its data", oldPart.Primary, newPart.Primary, bad)
+		add("failed over", why, from, to, bad)
+	case oldPart.Primary == "": // The cause was in an earlier commit, and has ended or has an event of its own.
+		add("failed over", from+" could not serve", from, to, bad)
+	case oldPrimary.StoreGeneration > before.Node(from).StoreGeneration:
+		add("failed over", from+" lost its data", from, to, bad)
 	case newPart.HandoverReason != "":
 		// This node may not have seen the move in flight. One that copies data has a later stage, so it is still there.
-		move := topology.Move{
-			From: oldPart.Primary, To: newPart.Primary, RoleOnly: newPart.Move == nil, Reason: newPart.HandoverReason,
-		}
+		move := topology.Move{From: from, To: to, RoleOnly: newPart.Move == nil, Reason: newPart.HandoverReason}
 		add("changed primary", describeMoveReason(before, &move), move.From, move.To, neutral)
-	case before.Node(oldPart.Primary).Incarnation != oldPrimary.Incarnation:
-		add("failed over", oldPart.Primary+" restarted", oldPart.Primary, newPart.Primary, bad)
+	case before.Node(from).Incarnation != oldPrimary.Incarnation:
+		add("failed over", from+" restarted", from, to, bad)
 	default:
-		add("changed primary", strings.TrimSpace(oldPrimary.ID+" "+describeUnfitness(oldPrimary)),
-			oldPart.Primary, newPart.Primary, neutral)
+		add("changed primary", strings.TrimSpace(oldPrimary.ID+" "+describeUnfitness(oldPrimary)), from, to, neutral)
 	}
 }
 
