@@ -115,7 +115,8 @@ func (a Admin) ResetReplica(ctx context.Context, partitionID, nodeID string) err
 //
 // Without partition IDs, it applies to every offline partition that has a replica on the node or
 // no replica at all. The error is ErrConflict if there is no such partition, or if a listed
-// partition is online and has an intact replica.
+// partition is online and has an intact replica. With package store, it also applies to the partitions that the node
+// leads after a crash, and does not serve until another replica confirms that its volume is not an old snapshot.
 //
 // If every in-sync replica of a listed partition is damaged, nodeID must be its primary. That node
 // then deletes the keys that no running replica can repair, and the other replicas copy from it.

@@ -80,8 +80,8 @@ type bookmarkTracker struct {
 	hadFormat1 bool
 	// formerCluster is the Cluster of a bookmark that open has found without a record. It does not change afterwards.
 	formerCluster string
-	// afterCrash is the valid bookmark that open has found, unless the last process has stopped cleanly.
-	afterCrash bookmark
+	// witness has the part of the record that does not depend on the database.
+	witness *witness
 
 	// expected is nil from a loss of data until the database has a new bookmark.
 	expected atomic.Pointer[bookmark]
@@ -91,6 +91,8 @@ type bookmarkTracker struct {
 	foreign chan struct{}
 	// saved has the partitions whose progress DataDir may have. Only the goroutine that is writing uses it.
 	saved map[int]savedProgress
+	// written is the last record that the tracker has tried to write. Only that goroutine uses it.
+	written record
 }
 
 // open compares the database with DataDir, and returns what still holds of the state that the last process has left.
@@ -102,6 +104,7 @@ func (t *bookmarkTracker) open(ctx context.Context, generation uint64) (savedSta
 	}
 	if last != nil {
 		t.hadFormat1 = last.Format == 1
+		t.witness.inherit(last.Witness)
 		if last.Start+1 != t.start {
 			last.Replicas = nil
 		}
@@ -122,14 +125,14 @@ func (t *bookmarkTracker) open(ctx context.Context, generation uint64) (savedSta
 	case found.continues(last.Bookmark):
 		t.expected.Store(&last.Bookmark)
 		last.Replicas = last.validReplicas(found)
-		if !last.HasStopped {
-			t.afterCrash = found
-		}
+		t.witness.setDoubted(last.doubted(found))
+		t.witness.inquiry.begin(last.HasStopped)
 		return last.savedState, nil
 	default:
 		if err := t.reportLoss(); err != nil {
 			return savedState{}, err
 		}
+		t.witness.setDoubted(stamp{})
 	}
 	return savedState{}, t.adopt(ctx, text)
 }
@@ -280,6 +283,7 @@ func (t *bookmarkTracker) replace(ctx context.Context, old string, next bookmark
 		return err
 	}
 	t.expected.Store(&next)
+	t.witness.advanced.Wake()
 	return t.writeRecord(ctx, next, state)
 }
 
@@ -291,13 +295,19 @@ func (t *bookmarkTracker) format() int {
 	return recordFormat
 }
 
+// rewriteRecord saves the state of the witness, and leaves the bookmark as it is.
+func (t *bookmarkTracker) rewriteRecord(ctx context.Context) error {
+	return t.whileWriting(ctx, func() error { return t.writeRecord(ctx, t.written.Bookmark, t.written.savedState) })
+}
+
 func (t *bookmarkTracker) writeRecord(ctx context.Context, stored bookmark, state savedState) error {
 	if t.path == "" || ctx.Err() != nil { // A node that has stopped waiting no longer has the lock of DataDir.
 		return ctx.Err()
 	}
 	// After an error, the file may be either record.
 	maps.Copy(t.saved, state.Replicas)
-	if err := fsutil.WriteDurably(t.path, record{t.format(), stored, t.start, state}.marshal()); err != nil {
+	t.written = record{t.format(), stored, t.start, state, t.witness.snapshot()}
+	if err := fsutil.WriteDurably(t.path, t.written.marshal()); err != nil {
 		return err
 	}
 	clear(t.saved)

@@ -51,6 +51,7 @@ func (s *Store) open(start attach.StoreStart) error {
 		copyProtocol:    s.serveCopy,
 		compareProtocol: s.serveComparison,
 		witnessProtocol: s.serveWitness,
+		promoteProtocol: s.servePromotion,
 		backupProtocol:  s.servePrimaryCall,
 
 		progressProtocol: s.serveProgress,
@@ -87,7 +88,7 @@ func (s *Store) newBookmarkTracker(backend Bookmarker, path string, start attach
 		stateForCrash: s.stateForCrash, clusterID: func() string { return s.ownership.Topology().ClusterID },
 		clusterVersion: func() int { return s.ownership.Topology().ClusterVersion },
 		writing:        make(chan struct{}, 1), saved: make(map[int]savedProgress),
-		foreign: make(chan struct{}, 1),
+		foreign: make(chan struct{}, 1), witness: s.witness,
 	}
 }
 
@@ -203,6 +204,8 @@ func (a attachment) Run(ctx context.Context) error {
 		a.goroutines.Go(a.probeDatabase)
 		a.goroutines.Go(a.advanceBookmark)
 		a.goroutines.Go(a.checkReads)
+		a.goroutines.Go(a.tellWitnesses)
+		a.goroutines.Go(a.saveHeard)
 		if former := a.bookmarks.formerCluster; former != "" {
 			a.goroutines.Go(func() { a.dropLeftovers(former) })
 		}
@@ -233,7 +236,7 @@ func (s *Store) close(ctx context.Context) error {
 		return nil
 	}
 	state := s.stateWith((*partition).progressForReturn)
-	state.HasStopped = s.ownStamp() != stamp{} // Otherwise the next process must still ask the witnesses.
+	state.HasStopped = s.ownStamp() != stamp{} // Otherwise the next process must still wait for a witness.
 	return s.bookmarks.close(ctx, state)
 }
 
@@ -320,6 +323,7 @@ func (s *Store) isReportedDown() bool {
 }
 
 // Problems implements attach.Store.
-func (a attachment) Problems() []topology.ServiceProblem {
-	return problemsOf(a.calls.faults(time.Now()), a.ownership.Topology(), a.host.ID())
+func (a attachment) Problems(ofHooks ...topology.ServiceProblem) []topology.ServiceProblem {
+	t := a.ownership.Topology()
+	return append(problemsOf(a.calls.faults(time.Now()), t, a.host.ID()), a.withWait(t, ofHooks)...)
 }

@@ -25,6 +25,7 @@ type record struct {
 	// Start counts the starts of DataDir. If the next one is not ours, another build may have changed the database.
 	Start uint64
 	savedState
+	Witness witnessState `json:",omitzero"`
 }
 
 // savedState is what a process leaves to the next. It holds for any database whose bookmark was stored after it.
@@ -54,6 +55,15 @@ func (r *record) validReplicas(found bookmark) map[int]savedProgress {
 		return ahead > 1 || (ahead == 1 && saved.UnsureIn == 0)
 	})
 	return valid
+}
+
+// doubted returns the stamp about which to ask the witnesses, for a database with the bookmark found, which continues
+// r's. It is that of an unfinished inquiry, unless the database is newer than DataDir.
+func (r *record) doubted(found bookmark) stamp {
+	if own := stampOf(found); r.Witness.Doubted.ID != own.ID || found.Count > r.Bookmark.Count+1 {
+		return own
+	}
+	return r.Witness.Doubted
 }
 
 // readRecord returns nil if DataDir has no record. generation is the node's store generation.

@@ -5,10 +5,14 @@ import (
 	"encoding/json"
 	"hash/fnv"
 	"io"
+	"maps"
+	"math"
 	"net"
+	"slices"
 	"sync"
-	"sync/atomic"
 	"time"
+
+	"golang.org/x/time/rate"
 
 	"github.com/skshohagmiah/clusterkit/internal/attach"
 	"github.com/skshohagmiah/clusterkit/internal/topology"
@@ -17,20 +21,24 @@ import (
 
 // Witnesses
 //
-// Suppose that two nodes fail, and that an operator restores the volume of one from last night's snapshot. Its database
-// and its DataDir agree, so it looks like a node that has only crashed, and would be in sync without a day's writes.
+// Suppose that all nodes crash, and that an operator restores the volume of one from last night's snapshot. Its
+// database and its DataDir agree, so it looks like the others, and would be in sync without a day's writes.
 //
-// The third node knows better, because each message and each reply has the sender's bookmark. So after a crash, a node
-// asks the other replicas for the last one that they have heard, before it becomes a primary. If that is ahead of its
-// database, it reports a loss of data.
+// The other nodes know better. A node tells each new bookmark to those with which it shares a partition, and they keep
+// it in DataDir. After a restart, it asks them for the last one that they have heard; see inquiry. If that is ahead of
+// its database, it reports a loss of data.
 //
-// This catches the usual case, and proves nothing. A witness remembers only while it runs, may not respond in time, and
-// hears only from the nodes with which it exchanges changes.
+// A bookmark advances after a change, and is told and saved after that. So a snapshot passes if it lacks only the
+// changes of the last second before all its witnesses crash.
 
 const (
 	stampBytes = 16
-	// witnessTimeout is how long a promotion after a crash may wait for a witness that does not respond.
-	witnessTimeout = time.Second
+	// witnessRequestTimeout limits one request to a witness.
+	witnessRequestTimeout = 3 * time.Second
+	// saveBurst is how many new stamps a witness saves without a pause, so that a short burst of writes is soon safe.
+	saveBurst = 16
+	// maxFormerIDs is how many replaced databases of one node a witness remembers.
+	maxFormerIDs = 8
 )
 
 // stamp is a bookmark in a fixed number of bytes. The zero value says nothing.
@@ -52,20 +60,103 @@ func decodeStamp(b []byte) stamp {
 	return stamp{ID: byteOrder.Uint64(b), Count: byteOrder.Uint64(b[8:])}
 }
 
+// heardStamps is what a witness knows about the databases of one node. It is immutable.
+type heardStamps struct {
+	Last stamp
+	// FormerIDs has the IDs that the node has replaced after a loss of data, oldest first.
+	FormerIDs []uint64 `json:",omitempty"`
+}
+
+// with returns h after the node has told a stamp.
+func (h heardStamps) with(next stamp) heardStamps {
+	if h.Last != (stamp{}) && h.Last.ID != next.ID {
+		former := slices.DeleteFunc(slices.Clone(h.FormerIDs), func(id uint64) bool { return id == next.ID })
+		h.FormerIDs = append(former[max(0, len(former)-maxFormerIDs+1):], h.Last.ID)
+	}
+	h.Last = next
+	return h
+}
+
+// about returns the stamp with which to compare a database. It is ahead of every database that has been replaced.
+func (h heardStamps) about(id uint64) stamp {
+	if slices.Contains(h.FormerIDs, id) {
+		return stamp{ID: id, Count: math.MaxUint64}
+	}
+	return h.Last
+}
+
+// witnessState is the part of the record that is about witnesses. Release 0.1.0 ignores it.
+type witnessState struct {
+	// Heard is by node ID. Like Held, it stays true if this node's own database is lost.
+	Heard map[string]heardStamps `json:",omitempty"`
+	// Held has the partitions that this DataDir is assigned, and of which it has had a complete replica.
+	Held []int `json:",omitempty"`
+	// Doubted is the bookmark about which the node has yet to finish its inquiry, or zero. It outlasts a crash, because
+	// each start advances the bookmark, which would overtake the one that the witnesses have heard.
+	Doubted stamp `json:",omitzero"`
+}
+
+// heldIn returns the next value of witnessState.Held.
+func heldIn(t *topology.Topology, nodeID string, before []int) (held []int) {
+	for _, p := range t.Partitions {
+		_, hasHeld := slices.BinarySearch(before, p.Index)
+		if r := p.Replica(nodeID); r != nil && (!r.Emptied || hasHeld) {
+			held = append(held, p.Index)
+		}
+	}
+	return held
+}
+
 // witness remembers the bookmarks of other nodes. It is safe for concurrent use.
 type witness struct {
-	// asked is closed once the node has asked its own witnesses, or needs none.
-	asked chan struct{}
+	inquiry inquiry
+
+	advanced wakeup.Set    // signals a new value of ownStamp
+	unsaved  chan struct{} // wakes saveHeard
 
 	mu    sync.Mutex
-	heard map[string]stamp // by node ID
+	state witnessState
 }
 
 func newWitness() *witness {
-	return &witness{asked: make(chan struct{}), heard: make(map[string]stamp)}
+	return &witness{unsaved: make(chan struct{}, 1), state: witnessState{Heard: make(map[string]heardStamps)}}
 }
 
-// listen returns a function that takes the stamps of one connection. It needs no lock for a repeated stamp.
+// inherit takes over what the last process has heard and held.
+func (w *witness) inherit(last witnessState) {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	maps.Copy(w.state.Heard, last.Heard)
+	w.state.Held, w.state.Doubted = last.Held, last.Doubted
+}
+
+func (w *witness) setDoubted(doubted stamp) {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	w.state.Doubted = doubted
+}
+
+// snapshot returns a copy of the state.
+func (w *witness) snapshot() witnessState {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	state := w.state
+	state.Heard = maps.Clone(state.Heard)
+	return state
+}
+
+// follow updates Held, and forgets the nodes that have left the cluster. t must list this process.
+func (w *witness) follow(t *topology.Topology, nodeID string) {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	maps.DeleteFunc(w.state.Heard, func(other string, _ heardStamps) bool { return t.Node(other) == nil })
+	if held := heldIn(t, nodeID, w.state.Held); !slices.Equal(held, w.state.Held) {
+		w.state.Held = held
+		wakeup.Signal(w.unsaved)
+	}
+}
+
+// listen returns a function that takes the stamps of one link. It needs no lock for a repeated stamp.
 func (w *witness) listen(nodeID string) func(stamp) {
 	var last stamp
 	return func(next stamp) {
@@ -75,10 +166,42 @@ func (w *witness) listen(nodeID string) func(stamp) {
 		last = next
 		w.mu.Lock()
 		defer w.mu.Unlock()
-		if !w.heard[nodeID].isAheadOf(next) {
-			w.heard[nodeID] = next
+		if !w.state.Heard[nodeID].about(next.ID).isAheadOf(next) {
+			w.hearLocked(nodeID, next)
 		}
 	}
+}
+
+func (w *witness) hearLocked(nodeID string, next stamp) {
+	if heard := w.state.Heard[nodeID]; heard.Last != next {
+		w.state.Heard[nodeID] = heard.with(next)
+		wakeup.Signal(w.unsaved)
+	}
+}
+
+// witnessRequest has one of its fields. Release 0.1.0 sends none, and ignores them.
+type witnessRequest struct {
+	// Doubted asks about a database.
+	Doubted stamp `json:",omitzero"`
+	// Told is the sender's bookmark. It replaces even a higher one, because the cluster has accepted this database.
+	Told stamp `json:",omitzero"`
+}
+
+// testimony is the response to a witnessRequest. That of release 0.1.0 has only the stamp.
+type testimony struct {
+	stamp
+	Held []int `json:",omitempty"`
+}
+
+// answer handles the request of a node.
+func (w *witness) answer(nodeID string, request witnessRequest) testimony {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	if request.Told != (stamp{}) {
+		w.hearLocked(nodeID, request.Told)
+		return testimony{}
+	}
+	return testimony{stamp: w.state.Heard[nodeID].about(request.Doubted.ID), Held: w.state.Held}
 }
 
 // nodeIDOf returns the node that has opened an accepted connection.
@@ -89,77 +212,54 @@ func nodeIDOf(conn net.Conn) string {
 	return ""
 }
 
-// serveWitness tells a node the last bookmark that this one has heard from it.
+// serveWitness responds to one witnessRequest.
 func (s *Store) serveWitness(_ context.Context, conn net.Conn) error {
-	if err := json.NewDecoder(io.LimitReader(conn, maxJSONBytes)).Decode(&struct{}{}); err != nil {
+	var request witnessRequest
+	if err := json.NewDecoder(io.LimitReader(conn, maxJSONBytes)).Decode(&request); err != nil {
 		return err
 	}
-	s.witness.mu.Lock()
-	heard := s.witness.heard[nodeIDOf(conn)]
-	s.witness.mu.Unlock()
-	return respond(conn, heard)
+	return respond(conn, s.witness.answer(nodeIDOf(conn), request))
 }
 
-// ownStamp returns what this node tells the witnesses. It says nothing until it has asked them, because they would
+func (s *Store) callWitness(ctx context.Context, nodeID string, request witnessRequest) (testimony, error) {
+	ctx, cancel := context.WithTimeout(ctx, witnessRequestTimeout)
+	defer cancel()
+	var response testimony
+	err := s.request(ctx, nodeID, witnessProtocol, request, &response)
+	return response, err
+}
+
+// ownStamp returns what this node tells the witnesses. It says nothing until its inquiry has ended, because they would
 // otherwise answer with a bookmark of this process.
 func (s *Store) ownStamp() stamp {
-	select {
-	case <-s.witness.asked:
-		if s.bookmarks != nil {
-			if b := s.bookmarks.expected.Load(); b != nil {
-				return stampOf(*b)
-			}
+	if s.bookmarks != nil && s.witness.inquiry.isClosed.Load() {
+		if b := s.bookmarks.expected.Load(); b != nil {
+			return stampOf(*b)
 		}
-	default:
 	}
 	return stamp{}
 }
 
-// askWitnesses reports a loss of data if the database is older than another node remembers. It closes s.witness.asked.
-func (s *Store) askWitnesses() {
-	if s.bookmarks == nil || s.bookmarks.afterCrash == (bookmark{}) {
-		close(s.witness.asked)
-		return
+// saveHeard writes the state of the witness to DataDir, until the node stops.
+func (s *Store) saveHeard() {
+	limiter := rate.NewLimiter(rate.Every(probeInterval), saveBurst)
+	for wakeup.Wait(s.lifetime, s.witness.unsaved) && limiter.Wait(s.lifetime) == nil {
+		if s.bookmarks.rewriteRecord(s.lifetime) != nil { // The next advance logs such an error.
+			wakeup.Signal(s.witness.unsaved)
+		}
 	}
-	if s.awaitRegistration() != nil {
-		return
-	}
-	ctx, cancel := context.WithTimeout(s.lifetime, witnessTimeout)
-	defer cancel()
-	var requests sync.WaitGroup
-	var isOld atomic.Bool
-	for nodeID := range witnessesOf(s.ownership.Topology(), s.host.ID()) {
-		requests.Go(func() {
-			var heard stamp
-			err := s.request(ctx, nodeID, witnessProtocol, struct{}{}, &heard)
-			if err == nil && heard.isAheadOf(stampOf(s.bookmarks.afterCrash)) {
-				isOld.Store(true)
-			}
-		})
-	}
-	if requests.Wait(); isOld.Load() {
-		_ = s.bookmarks.distrust(s.lifetime) // The node serves nothing from here on, and a probe does what has failed.
-	}
-	close(s.witness.asked)
 }
 
-// awaitWitness returns when the node may serve a partition as its primary. It fails only if ctx ends.
-func (s *Store) awaitWitness(ctx context.Context, _ int) error {
-	if !wakeup.Wait(ctx, s.witness.asked) {
-		return ctx.Err()
-	}
-	return nil
-}
-
-// witnessesOf returns the active nodes that share a partition with a node.
-func witnessesOf(t *topology.Topology, nodeID string) map[string]bool {
+// witnessesOf returns the nodes that share a partition with a node, sorted by ID.
+func witnessesOf(t *topology.Topology, nodeID string) []string {
 	witnesses := make(map[string]bool)
 	for _, p := range t.Partitions {
-		for _, r := range p.Replicas {
-			if r.Node != nodeID && p.Replica(nodeID) != nil && t.Active(r.Node) {
+		if p.Replica(nodeID) != nil {
+			for _, r := range p.Replicas {
 				witnesses[r.Node] = true
 			}
 		}
 	}
-	return witnesses
+	delete(witnesses, nodeID)
+	return slices.Sorted(maps.Keys(witnesses))
 }

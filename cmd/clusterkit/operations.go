@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/skshohagmiah/clusterkit/http/httpjson"
+	"github.com/skshohagmiah/clusterkit/internal/topology"
 	"github.com/skshohagmiah/clusterkit/internal/util/wakeup"
 )
 
@@ -229,6 +230,8 @@ func (*promoteCmd) Help() string {
 		"The command first shows the position of each replica. Where another running replica is newer than the " +
 		"node's, that one becomes the primary. To discard that replica instead, stop its node first. " +
 		"A partition without any replica restarts empty.\n\n" +
+		"After a crash, a node with package store serves a partition only once another replica confirms that its " +
+		"volume is not an old snapshot. This command also ends that wait.\n\n" +
 		"If every replica of a partition is damaged, name its primary and the partition. The primary then " +
 		"permanently discards the keys that no running replica can repair. A state machine returns to its last " +
 		"saved state, and starts empty if it has no usable one. If the saved files are damaged, first stop the " +
@@ -253,6 +256,9 @@ func (c *promoteCmd) Run(e *env) error {
 			safePrintf(e.stdout, "%s %s.\n", p.ID, restartsEmpty)
 		}
 	}
+	if err := c.showWaits(e); err != nil {
+		safePrintf(e.stderr, "warning: it is unknown whether the node waits for another replica: %v\n", err)
+	}
 	if err := c.showStoppedMachines(e); err != nil {
 		safePrintf(e.stderr, "warning: the effect on state machines is unknown: %v\n", err)
 	}
@@ -266,5 +272,20 @@ func (c *promoteCmd) Run(e *env) error {
 	}
 	safePrintf(e.stdout, "Done (topology version %d). Run \"clusterkit status\" to check for offline partitions.\n",
 		result.Version)
+	return nil
+}
+
+// showWaits prints the partitions that the node leads, and does not serve until another replica has answered.
+func (c *promoteCmd) showWaits(e *env) error {
+	status, err := c.getStatus(e.ctx)
+	if err != nil {
+		return err
+	}
+	for _, problem := range status.Find(topology.ProblemHookSlow) {
+		if strings.HasSuffix(problem.Advice, "clusterkit promote "+c.Node) {
+			safePrintf(e.stdout, "%s. This command ends that wait, and an old volume then overwrites newer ones.\n",
+				problem.Message)
+		}
+	}
 	return nil
 }

@@ -76,9 +76,13 @@ type Store interface {
 	Admit(ctx context.Context, clusterID string, partitions int, ask AskMembers) error
 	// Run follows a successful Open. It returns once ctx has ended, with the cause ErrStopped after a graceful stop.
 	Run(ctx context.Context) error
-	// Problems returns the methods of the store that fail or hang, and Counts its counters. Neither blocks.
-	Problems() []topology.ServiceProblem
+	// Problems returns the methods of the store that fail or hang, and then the problems of the node's hooks, some of
+	// which it explains. Counts returns its counters. Neither blocks.
+	Problems(ofHooks ...topology.ServiceProblem) []topology.ServiceProblem
 	Counts() map[string]uint64
+	// EndWait lets a restarted primary serve partitions although no other replica has confirmed the age of its data.
+	// No IDs mean all partitions. It returns the IDs of those that were waiting.
+	EndWait(ctx context.Context, nodeID string, partitionIDs []string) []string
 }
 
 // AskMembers returns the responses of the other initial members of a new cluster, by ID. A silent one has a zero value.

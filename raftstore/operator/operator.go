@@ -11,6 +11,7 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+	"sync/atomic"
 	"time"
 
 	"github.com/skshohagmiah/clusterkit/hooks/ownership"
@@ -37,6 +38,9 @@ const (
 
 // Operator executes operations through one node. Its methods are safe for concurrent use.
 type Operator struct {
+	// Store points to nil without package store. Set it before the first call.
+	Store *atomic.Pointer[attach.Store]
+
 	config    *config.Config
 	ownership *ownership.Manager
 	proposer  func() *propose.Proposer
@@ -225,15 +229,20 @@ func (o *Operator) partition(partitionID string) (*topology.Partition, error) {
 // writes (an unclean election). Without partitionIDs, it selects every offline partition that has a
 // replica on the node or no replica at all. For a listed partition that is online and has no intact
 // replica, it accepts the loss of the damaged keys, and of the state that a machine has lost.
-// A running replica that is newer wins instead of the node.
+// A running replica that is newer wins instead of the node. It also ends the wait of a primary for its witnesses.
 func (o *Operator) PromoteReplica(ctx context.Context, nodeID string, partitionIDs ...string) error {
 	o.awaitPositions(ctx)
+	var resumed []string
+	if store := o.Store.Load(); store != nil {
+		resumed = (*store).EndWait(ctx, nodeID, partitionIDs)
+	}
 	var cmds []fsm.Command
 	t := o.ownership.Topology()
 	for _, p := range t.Partitions {
 		_, offline := t.OfflineStatus(p)
 		promotable := offline && (p.Replica(nodeID) != nil || len(p.Replicas) == 0)
-		if (promotable && len(partitionIDs) == 0) || slices.Contains(partitionIDs, p.ID) {
+		if (promotable && len(partitionIDs) == 0) ||
+			(slices.Contains(partitionIDs, p.ID) && !slices.Contains(resumed, p.ID)) {
 			discard := p.Primary != "" && p.NoIntactReplica()
 			if tables := o.tables(); discard && tables != nil && t.HasMachines() {
 				if err := tables.CheckPromotion(ctx, p); err != nil {
@@ -248,7 +257,9 @@ func (o *Operator) PromoteReplica(ctx context.Context, nodeID string, partitionI
 		return ownership.ErrNotReady
 	case t.Node(nodeID) == nil:
 		return fmt.Errorf("%w: there is no node %q", topology.ErrNotFound, nodeID)
-	case len(cmds) < len(partitionIDs):
+	case len(cmds) == 0 && len(resumed) > 0:
+		return nil
+	case len(cmds)+len(resumed) < len(partitionIDs):
 		return fmt.Errorf("%w: %d of the partitions %s do not exist, or are named twice", topology.ErrInvalid,
 			len(partitionIDs)-len(cmds), strings.Join(partitionIDs, ", "))
 	case len(cmds) == 0:
