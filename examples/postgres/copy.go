@@ -26,11 +26,14 @@ const portableText = "SET LOCAL DateStyle = ISO; SET LOCAL IntervalStyle = postg
 
 // Save writes the columns and the rows of a partition.
 func (d *database) Save(ctx context.Context, partition int, to io.Writer) error {
+	if _, err := d.fence.settle(ctx); err != nil {
+		return err
+	}
 	return pgx.BeginFunc(ctx, d.bulk, func(tx pgx.Tx) error {
 		if _, err := tx.Exec(ctx, portableText); err != nil {
 			return err
 		}
-		names, defaults, err := columnsOf(ctx, tx)
+		names, defaults, err := columnsOf(ctx, tx.Conn())
 		if err != nil {
 			return err
 		}
@@ -52,33 +55,43 @@ func (d *database) Save(ctx context.Context, partition int, to io.Writer) error 
 // Load replaces the rows of a partition with those that Save has written. A column that the copy lacks gets its
 // default. A column that the table lacks must have only its default, which adding the column will bring back.
 func (d *database) Load(ctx context.Context, partition int, from io.Reader) error {
-	return pgx.BeginFunc(ctx, d.bulk, func(tx pgx.Tx) error {
-		batch := newDurableBatch()
-		batch.Queue("DELETE FROM kv WHERE partition = $1", partition)
-		if err := tx.SendBatch(ctx, batch).Close(); err != nil {
-			return err
-		}
-		present, _, err := columnsOf(ctx, tx)
-		if err != nil {
-			return err
-		}
-		rows, err := newRowReader(from, present)
-		if err != nil {
-			return err
-		}
-		_, err = tx.Conn().PgConn().CopyFrom(ctx, rows, "COPY kv ("+quoted(rows.kept)+") FROM STDIN")
+	if _, err := d.fence.settle(ctx); err != nil {
+		return err
+	}
+	conn, err := d.bulk.Acquire(ctx)
+	if err != nil {
+		return err
+	}
+	defer conn.Release() // It closes a connection whose transaction is open, which rolls that back.
+	batch := &pgx.Batch{}
+	batch.Queue("BEGIN")
+	batch.Queue(commitDurably)
+	batch.Queue("DELETE FROM kv WHERE partition = $1", partition)
+	if err := conn.SendBatch(ctx, batch).Close(); err != nil {
+		return err
+	}
+	present, _, err := columnsOf(ctx, conn.Conn())
+	if err != nil {
+		return err
+	}
+	rows, err := newRowReader(from, present)
+	if err != nil {
+		return err
+	}
+	if _, err := conn.Conn().PgConn().CopyFrom(ctx, rows, "COPY kv ("+quoted(rows.kept)+") FROM STDIN"); err != nil {
 		return markRejection(err)
-	})
+	}
+	return d.fence.commit(ctx, conn, &pgx.Batch{}, "COMMIT")
 }
 
 // columnsOf returns the names of the table's columns, and their defaults as SQL. It leaves out the columns that
 // PostgreSQL computes from the others.
-func columnsOf(ctx context.Context, tx pgx.Tx) (names, defaults []string, err error) {
+func columnsOf(ctx context.Context, conn *pgx.Conn) (names, defaults []string, err error) {
 	const query = `SELECT array_agg(attname::text ORDER BY attnum), array_agg(coalesce(
 			'(' || pg_get_expr(adbin, adrelid) || ')::' || format_type(atttypid, atttypmod), 'NULL') ORDER BY attnum)
 		FROM pg_attribute LEFT JOIN pg_attrdef ON (adrelid, adnum) = (attrelid, attnum)
 		WHERE attrelid = 'kv'::regclass AND attnum > 0 AND NOT attisdropped AND attgenerated = ''`
-	err = tx.QueryRow(ctx, query).Scan(&names, &defaults)
+	err = conn.QueryRow(ctx, query).Scan(&names, &defaults)
 	return names, defaults, err
 }
 

@@ -100,7 +100,7 @@ func (s *server) start() {
 const pgBouncerOption = "default_query_exec_mode=cache_describe"
 
 // startPgBouncer returns the URL of a pooler in transaction mode, which gives each transaction a fresh session.
-func (s *server) startPgBouncer() string {
+func (s *server) startPgBouncer(settings ...string) string {
 	program, err := exec.LookPath("pgbouncer")
 	if err != nil {
 		// PgBouncer is a system package of its own, which a test cannot install, and the example does not need.
@@ -115,7 +115,8 @@ listen_port = 6432
 auth_type = any
 pool_mode = transaction
 server_reset_query_always = 1
-`, s.dir), 0o644)) //#nosec G306 -- PgBouncer may run as another user
+%[2]s
+`, s.dir, strings.Join(settings, "\n")), 0o644)) //#nosec G306 -- PgBouncer may run as another user
 	pooler := &cluster.Process{Args: []string{program, config}, Wrapper: s.Wrapper, Log: s.Log}
 	must(s.t, pooler.Start())
 	s.t.Cleanup(func() { must(s.t, pooler.Kill()) })
@@ -158,6 +159,14 @@ func (s *server) exec(database string, statements ...string) {
 		must(s.t, err)
 	}
 	must(s.t, conn.Close(s.t.Context()))
+}
+
+// scan reads the only value that a query returns.
+func (s *server) scan(ctx context.Context, query string, into any) {
+	s.t.Helper()
+	conn, err := pgx.Connect(ctx, s.url("kv"))
+	must(s.t, err)
+	must(s.t, errors.Join(conn.QueryRow(ctx, query).Scan(into), conn.Close(ctx)))
 }
 
 // query returns what psql prints for a statement.
