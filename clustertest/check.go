@@ -51,7 +51,7 @@ type Store[A any] struct {
 	// [Cluster.Client] or [Cluster.HTTPClient], for Write, Read and Delete to use. Close that client in t.Cleanup.
 	Connect func(t *testing.T, cluster *Cluster[A])
 	// RealTime runs the check without virtual time, which takes a minute or more. Set it if the store uses real
-	// sockets, as for a database server, or holds a mutex while it waits for another node.
+	// sockets, or holds a mutex while it waits for another node. For a database server, also use [DatabaseConn].
 	RealTime bool
 }
 
@@ -75,6 +75,8 @@ type Store[A any] struct {
 //     them in turn, and fails if the write appears and then vanishes. SurvivesPlannedChanges omits this test.
 //   - A healthy cluster refuses a request for 30 s, or the cluster does not become healthy again. The requests include
 //     the delete of a missing key, and a second write of the same value.
+//   - A write whose connection to the database has broken overwrites a newer one. The check sees that only with
+//     package store and [DatabaseConn], and tests it only for Apply in a process that keeps running.
 //   - The store cannot copy or drop an empty partition.
 //   - A call panics, or has not returned a minute after its deadline.
 //   - Two nodes forward a request back and forth. The check sees that only if each hop takes a connection, as

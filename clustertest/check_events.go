@@ -75,6 +75,7 @@ func (c *checker[A]) schedule() []scheduledEvent {
 		{event{"a rolling restart", planned, ""}, c.restartInTurn},
 		{event{"writes reach no follower", targeted, ruleAcknowledge}, c.reachNoFollower},
 		{event{"writes reach one follower, unconfirmed", targeted, ruleAcknowledge}, c.loseConfirmations},
+		{event{"the database gets a request late", targeted, backendLate}, c.delayDatabaseRequests},
 		{event{"replicas move, and their primaries hear of it late", failure, ruleMergeCopy}, c.moveUnnoticed},
 		{event{"a firewall rejects connections", failure, ruleAcknowledge}, c.rejectLinks},
 		{event{"a firewall rejects copies", failure, ruleFinishCopy}, c.rejectCopies},

@@ -61,6 +61,8 @@ const (
 	backendReplace rule = "Load must replace the partition, so delete its old rows first." + sectionBackend
 	backendPrefix  rule = "Save, Load and Drop must touch only the rows of their partition. " +
 		"The key prefix \"1\" also matches partition 10, so end it with a separator." + sectionBackend
+	backendLate rule = "A call that has failed must not take effect after a later one, but the server may still get " +
+		"its request. Let the server refuse it, as examples/postgres/fence.go does." + sectionBackend
 	backendDropEmpty rule = "Drop must succeed even if the partition has no rows." + sectionBackend
 	backendStorage   rule = "Apply and Load must store their data on disk before they return. " +
 		"Otherwise set StorageVolatile (here: pass clustertest.Volatile)." + sectionBackend
@@ -166,6 +168,7 @@ func (a anomaly) forBackend(rules []rule) (translated []rule) {
 			r = backendPrefix
 		case ruleStorage:
 			r = backendStorage
+		case backendLate: // It needs no translation.
 		default:
 			suspectsApply = true
 			continue

@@ -100,6 +100,8 @@ func (p *process[A]) isRunning() bool {
 type processNetwork struct {
 	host    *simnet.Host
 	crashed chan struct{}
+	// database carries the connections that the process has passed to DatabaseConn.
+	database databaseProxy
 
 	// mu orders the opening of sockets and the crash.
 	mu sync.Mutex
