@@ -150,17 +150,81 @@ func TestBackend_ALateCallHasNoEffect(t *testing.T) {
 				b = newBackend("node", addr)
 			}
 			must(t, b.Apply(ctx, change("color", "=new")))
-
-			conn, err := net.Dial("tcp", addr)
-			must(t, err)
-			defer conn.Close()
-			_, err = conn.Write(append(hook.delayed.Bytes(), "QUIT\r\n"...))
-			must(t, err)
-			if reply, err := io.ReadAll(conn); !bytes.HasPrefix(reply, []byte("-LATE")) {
-				t.Errorf("got the reply %q and the error %v, want LATE", reply, err)
-			}
+			f.wantLate(hook.delayed.Bytes())
 			f.wantRecords(0, map[string]string{"color": "=new"})
 		})
+	}
+}
+
+// breakingHook holds back the next request, and breaks its connection. A client with retries would send it again.
+type breakingHook struct {
+	delayingHook
+	isArmed bool
+}
+
+func (h *breakingHook) DialHook(dial redis.DialHook) redis.DialHook {
+	return func(ctx context.Context, network, addr string) (net.Conn, error) {
+		conn, err := dial(ctx, network, addr)
+		return &breakingConn{Conn: conn, hook: h}, err
+	}
+}
+
+type breakingConn struct {
+	net.Conn
+	hook     *breakingHook
+	isBroken bool
+}
+
+func (c *breakingConn) Write(request []byte) (int, error) {
+	if c.hook.isArmed && bytes.Contains(request, []byte("evalsha")) {
+		c.hook.isArmed, c.isBroken = false, true
+		return c.hook.delayed.Write(request)
+	}
+	return c.Conn.Write(request)
+}
+
+func (c *breakingConn) Read(reply []byte) (int, error) {
+	if c.isBroken {
+		return 0, io.EOF
+	}
+	return c.Conn.Read(reply)
+}
+
+func TestBackend_NoCallTakesEffectAfterItsConnectionHasBroken(t *testing.T) {
+	ctx := t.Context()
+	for name, call := range map[string]func(*backend) error{
+		"Apply":        func(b *backend) error { return b.Apply(ctx, change("color", "=old")) },
+		"Load":         func(b *backend) error { return b.Load(ctx, 0, strings.NewReader("")) },
+		"Drop":         func(b *backend) error { return b.Drop(ctx, 0) },
+		"SwapBookmark": func(b *backend) error { return b.SwapBookmark(ctx, "first", "second") },
+	} {
+		t.Run(name, func(t *testing.T) {
+			f := newFixture(t)
+			b, hook := newBackend("node", f.server.Options().Addr), &breakingHook{isArmed: true}
+			b.client.AddHook(hook)
+			if call(b) == nil {
+				t.Error("the client has repeated the call with the same fence")
+			}
+			must(t, b.Apply(ctx, change("color", "=new")))
+			f.wantLate(hook.delayed.Bytes())
+			f.wantRecords(0, map[string]string{"color": "=new"})
+			if got, err := b.Bookmark(ctx); got != "first" || err != nil {
+				t.Errorf("got the bookmark %q and the error %v, want first", got, err)
+			}
+		})
+	}
+}
+
+// wantLate sends a delayed request, which Redis must refuse.
+func (f *fixture) wantLate(request []byte) {
+	f.t.Helper()
+	conn, err := net.Dial("tcp", f.server.Options().Addr)
+	must(f.t, err)
+	defer conn.Close()
+	_, err = conn.Write(append(request, "QUIT\r\n"...))
+	must(f.t, err)
+	if reply, err := io.ReadAll(conn); !bytes.HasPrefix(reply, []byte("-LATE")) {
+		f.t.Errorf("got the reply %q and the error %v, want LATE", reply, err)
 	}
 }
 
