@@ -52,6 +52,10 @@ func openDatabase(ctx context.Context, url string) (*database, error) {
 	if err != nil {
 		return nil, err
 	}
+	return openDatabaseWith(ctx, config)
+}
+
+func openDatabaseWith(ctx context.Context, config *pgxpool.Config) (_ *database, err error) {
 	config.AfterConnect = requireFsync
 	bulkConfig := config.Copy()
 	bulkConfig.MaxConns = bulkConnections
