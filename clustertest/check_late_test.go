@@ -16,9 +16,9 @@ import (
 
 // The faults of a backend whose database is a server.
 const (
-	hasNoFence     fault = "Apply returns the error of its connection, and fences nothing"
-	retriesAtOnce  fault = "Apply retries on a new connection, and fences nothing"
-	waitsForServer fault = "Apply waits until the server has closed the connection" // This one is correct.
+	hasNoFence      fault = "Apply returns the error of its connection, and fences nothing"
+	retriesUnfenced fault = "Apply retries on a new connection, and fences nothing"
+	waitsForServer  fault = "Apply waits until the server has closed the connection" // This one is correct.
 )
 
 // remoteBackend sends the changes to a server. Each call has a connection, with the requests "begin" and "commit".
@@ -56,7 +56,7 @@ func (b *remoteBackend) Apply(ctx context.Context, changes []store.Change) error
 	switch {
 	case err != nil && b.fault == noFault:
 		b.fence.Add(1)
-	case err != nil && b.fault == retriesAtOnce:
+	case err != nil && b.fault == retriesUnfenced:
 		return b.transact(ctx, changes)
 	}
 	return err
@@ -113,7 +113,7 @@ func checkLateRequests(t *testing.T, f fault) error {
 func TestCheckStore_FailsAWriteThatCommitsAfterItsError(t *testing.T) {
 	skipInShortRaceRun(t)
 	t.Parallel()
-	for _, f := range []fault{hasNoFence, retriesAtOnce} {
+	for _, f := range []fault{hasNoFence, retriesUnfenced} {
 		wantFailure(t, checkLateRequests(t, f), "probably broken: "+string(backendLate))
 	}
 }

@@ -17,11 +17,11 @@ import (
 // proxy a minute later, when the node has long acknowledged "blue".
 //
 // So every transaction ends by checking and locking a token, which is the only row of kv_fence. After such an error,
-// and at its start, the node raises the fence: it replaces the token before it uses its partitions again. If "green" has
-// the lock by then, the node waits for its commit. Otherwise "green" misses its token, and rolls back.
+// and at its start, the node raises the fence: it replaces the token before it uses its partitions again. If "green"
+// has the lock by then, the node waits for its commit. Otherwise "green" misses its token, and rolls back.
 //
-// The check comes last, so a long Load delays nobody. The token is random, because a counter would go back with a
-// restored dump. Nothing depends on the session, which a pooler may change after each transaction.
+// The check comes last, so a long Load delays no other call. The token is random, because a counter would go back with
+// a restored dump. Nothing depends on the session, which a pooler may change after each transaction.
 const (
 	// checkToken divides by zero if the token is gone, because SQL has no statement that only fails.
 	checkToken   = "SELECT 1 / count(*) FROM (SELECT FROM kv_fence WHERE token = $1 FOR SHARE) AS valid"

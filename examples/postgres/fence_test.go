@@ -282,7 +282,7 @@ func TestFence_WaitsForASlowCommit(t *testing.T) {
 		var read sync.WaitGroup
 		read.Go(func() { value, err = db.get(f.ctx, 1, "color") })
 		f.awaitBlocked(f.ctx, 2)
-		wantBookmark(t, db, "first") // It waits for nobody.
+		wantBookmark(t, db, "first") // It waits for neither.
 		finish()
 		if read.Wait(); string(value) != "green" || err != nil {
 			t.Errorf("got %q and the error %v, want green", value, err)

@@ -36,8 +36,8 @@ type relayedConn struct {
 func startRelay(t *testing.T, socket, options string) *relay {
 	listener, err := net.Listen("tcp", "127.0.0.1:0")
 	must(t, err)
-	port := listener.Addr().(*net.TCPAddr).Port
-	r := &relay{t: t, url: fmt.Sprintf("host=127.0.0.1 port=%d user=postgres dbname=kv sslmode=disable %s", port, options)}
+	const url = "host=127.0.0.1 port=%d user=postgres dbname=kv sslmode=disable %s"
+	r := &relay{t: t, url: fmt.Sprintf(url, listener.Addr().(*net.TCPAddr).Port, options)}
 	var accepting, relaying sync.WaitGroup
 	accepting.Go(func() {
 		for {
