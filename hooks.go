@@ -12,8 +12,9 @@ import (
 // node, and most applications act only if copyTo is their own node. After a crash, it runs when
 // healing starts: two seconds later if this hook is the only store; see Config.HealAfter.
 //
-// The hook may block. Finish the copy before you return, and set Options.MinCopyTime to -1. By default
-// the node allows for a copy in a goroutine: the replica becomes in-sync no sooner than 5 s after the call.
+// The hook may block, or copy in goroutines. On copyTo, the copy lasts until the hook has returned and all goroutines
+// that it has started have ended, and at least 5 s; see Options.MinCopyTime. Start permanent goroutines elsewhere.
+// If you finish the copy before you return, set that option to -1.
 //
 // When the hook is called on copyTo, GetReplicas on copyFrom already includes copyTo. The node calls the hook
 // again if it panics, or if copyFrom has stopped or cannot be reached when the copy should have ended.

@@ -17,7 +17,8 @@ import (
 //
 //	0 s  node-2 confirms that it knows the learner, so that every later write reaches node-4
 //	0 s  the hook returns; AckHookReturned lets the leader start the next copy
-//	5 s  MinCopyTime is over; node-2 has stayed in sync, and still responds; AckCopied
+//	5 s  MinCopyTime is over, but a goroutine that the hook has started still runs; see background.go
+//	9 s  that goroutine has ended; node-2 has stayed in sync, and still responds; AckCopied
 //
 // If node-2 has stopped in between, the copy may lack keys. It is postponed, and begins again with another source.
 
@@ -53,10 +54,12 @@ func (d *Dispatcher) planCopyAck(j *job, progress *delivery, p *topology.Partiti
 		j.ack = fsm.AckCopied
 	case !t.Active(pending.source.node) || !slices.Contains(completedCopies(p, self.ID), pending.source):
 		j.ack, j.ackDetail = fsm.AckPostponed, "the source "+pending.source.node+" went out of sync during the copy"
-	case copyWait <= 0:
+	case copyWait <= 0 && progress.background.label == "":
 		j.ack, j.source = fsm.AckCopied, t.Node(pending.source.node)
 	case !p.Replica(self.ID).HookReturned:
 		j.ack = fsm.AckHookReturned
+	case copyWait <= 0:
+		d.awaitLook(j)
 	default:
 		j.wait = copyWait
 	}
@@ -84,19 +87,4 @@ func (d *Dispatcher) reachSource(ctx context.Context, j job) error {
 		return fmt.Errorf("the source %s does not respond: %w", j.source.ID, err)
 	}
 	return nil
-}
-
-// logCopyAck explains why a copy whose hooks have returned does not count yet.
-func (d *Dispatcher) logCopyAck(j job) {
-	switch j.ack {
-	case fsm.AckPostponed, fsm.AckFailed:
-		d.config.Logger.Warn("copy postponed", "partition", j.transition.PartitionID, "error", j.ackDetail)
-	case fsm.AckHookReturned:
-		d.explainMinCopyTime.Do(func() {
-			d.config.Logger.Warn("OnPartitionChange has returned early, so its replicas wait for Options.MinCopyTime; "+
-				"a copy that runs longer in the background can lose data: "+
-				"finish the copy before the hook returns, and set MinCopyTime to -1",
-				"min_copy_time", d.config.MinCopyTime)
-		})
-	}
 }

@@ -51,6 +51,8 @@ type delivery struct {
 	failedCopies int           // consecutive failures; it spans sessions, so that a retry gets one attempt
 	copySince    time.Time     // pendingSince at the first of those failures; zero once the copy succeeds or ends
 
+	background backgroundCopy
+
 	// current is the assignment being delivered. The fields after it describe the progress of that
 	// delivery, and setCurrent resets them.
 	current      topology.Assignment
@@ -88,13 +90,12 @@ func (progress *delivery) setCurrent(assignment topology.Assignment) {
 func (progress *delivery) markDelivered(assignment topology.Assignment) {
 	progress.delivered = assignment
 	progress.attempted = topology.Assignment{}
-	progress.calls, progress.failedRole = failures.Run{}, ""
 	progress.resumed = false
 	progress.mayBePrimary = assignment.Role == topology.RolePrimary
 	progress.attempts = 0
 	progress.pendingSince = time.Time{}
-	if assignment.Role != topology.RoleOut {
-		progress.copySince = time.Time{}
+	if assignment.Role != topology.RoleOut || progress.copySince.IsZero() { // A failing copy is out between its turns.
+		progress.calls, progress.failedRole, progress.copySince = failures.Run{}, "", time.Time{}
 	}
 }
 
@@ -106,7 +107,9 @@ func (d *Dispatcher) beginAttempt(j *job, progress *delivery) {
 		progress.previousRole = j.assignment.Role // the role is unchanged; a new hook is catching up
 	}
 	progress.attempts++
-	progress.calls.Begin(time.Now())
+	if j.assignment.Role != topology.RoleOut { // That call cannot show that a copy has recovered.
+		progress.calls.Begin(time.Now())
+	}
 	hasHooks := len(j.transitionHooks)+len(j.changeHooks) > 0
 	if progress.attempts > 1 && hasHooks {
 		d.stats.Retries++

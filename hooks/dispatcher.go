@@ -7,6 +7,7 @@ import (
 	"math"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/skshohagmiah/clusterkit/internal/node/membership"
@@ -52,7 +53,8 @@ type Config struct {
 	Parallel int
 	// RoleChangeTimeout is the time after which a promotion or a demotion counts as failing. The default is 30 s.
 	RoleChangeTimeout time.Duration
-	// MinCopyTime is the least time from the call of a ChangeFunc until its copy counts. The default is none.
+	// MinCopyTime is the least time from the call of a ChangeFunc until its copy counts. If it is positive, the
+	// copy also lasts as long as the goroutines that the call has started. The default is none.
 	MinCopyTime time.Duration
 	// WaitVersion returns nil once the node at a RaftAddr has applied a topology version. It is called concurrently.
 	// By default, the dispatcher does not contact the source of a copy.
@@ -105,13 +107,13 @@ type Dispatcher struct {
 	followLane lane               // for the role replica, whose hooks may copy from a new primary
 	dataLane   lane               // for copies, deletions and notifications, which can take hours
 	workers    sync.WaitGroup
-	watchers   sync.WaitGroup  // the calls of watchRevocation
+	watchers   sync.WaitGroup  // the calls of watchRevocation and look
 	ctx        context.Context // the parent context of all calls
 	cancel     context.CancelFunc
 	stats      fsm.HookStats
 
-	registeredAt       time.Time // when the first topology was reconciled
-	explainMinCopyTime sync.Once
+	registeredAt time.Time   // when the first topology was reconciled
+	isLooking    atomic.Bool // a look at the goroutines runs, or the rest after it
 }
 
 // lane is a set of worker slots.

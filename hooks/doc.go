@@ -75,6 +75,7 @@
 // A learner receives writes and occupies one of its node's NodeCopies, so it must not wait long between
 // attempts. After four failures the dispatcher tells the leader, and the hook receives the role out. The
 // planner starts the copy again later, for one attempt each time, and replaces a replica that keeps failing.
+// [Dispatcher.Problems] has the hook's last error, so that the health of every node shows it.
 //
 // The dispatcher retries every other assignment indefinitely, because no other node can do that
 // work. [Dispatcher.Stats] reports the retries and the age of the oldest undelivered assignment.

@@ -13,6 +13,10 @@ import (
 	"github.com/skshohagmiah/clusterkit/raftstore/fsm"
 )
 
+var reportedRoles = []topology.Role{
+	topology.RolePrimary, topology.RoleRevoked, topology.RoleReplica, topology.RoleLearner,
+}
+
 // slowHook is how long each role may wait for its hooks before that is a problem.
 var slowHook = map[topology.Role]time.Duration{
 	topology.RolePrimary: 3500 * time.Millisecond,
@@ -27,7 +31,11 @@ const refusalReportTime = 15 * time.Minute
 //
 // The cluster aborts a handover whose revocation fails, and may try again. A broken store thus alternates between
 // two roles. All of that counts against the promotion, so that the report lasts.
-func (progress *delivery) recordFailure(errorText string) {
+func (progress *delivery) recordFailure(errorText string, canceled bool) {
+	if progress.current.Role == topology.RoleOut && progress.failedRole == topology.RoleLearner {
+		return // The report of the copy must last between its turns.
+	}
+	progress.calls.IsCopy = progress.current.Role == topology.RoleLearner && !canceled
 	progress.calls.Fail(time.Now(), errorText)
 	if progress.failedRole != topology.RolePrimary || progress.current.Role != topology.RoleRevoked {
 		progress.failedRole = progress.current.Role
@@ -81,12 +89,12 @@ func (d *Dispatcher) isRevocationOverdue(index int) bool {
 }
 
 // Problems returns one problem for each role whose hooks keep failing or are late, and one for each with slow hooks.
-// It covers the in-sync replicas. A copy may take hours, and one that keeps failing is abandoned.
+// A copy may take hours, so it is never late. It is slow if it waits for a goroutine, which may never end.
 func (d *Dispatcher) Problems() (problems []topology.ServiceProblem) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	now := time.Now()
-	for _, role := range []topology.Role{topology.RolePrimary, topology.RoleRevoked, topology.RoleReplica} {
+	for _, role := range reportedRoles {
 		runs := make(map[int]*failures.Run)
 		var slow, late, refused []int
 		for index, progress := range d.deliveries {
@@ -98,6 +106,11 @@ func (d *Dispatcher) Problems() (problems []topology.ServiceProblem) {
 			}
 			isPending := !progress.pendingSince.IsZero() && progress.assigned.Role == role
 			switch {
+			case role == topology.RoleLearner:
+				copying := progress.background
+				if progress.current.Role == role && copying.seen != "" && now.Sub(copying.startedAt) >= longCopy {
+					slow = append(slow, index)
+				}
 			case !isPending || progress.calls.IsFailing(now) || len(d.transitionHooks) == 0:
 			case role != topology.RoleReplica && now.Sub(progress.assignedAt) >= d.config.RoleChangeTimeout:
 				late = append(late, index)
@@ -123,6 +136,7 @@ func (d *Dispatcher) Problems() (problems []topology.ServiceProblem) {
 			problems = append(problems, topology.ServiceProblem{
 				Kind: topology.ProblemHookSlow, Node: d.config.NodeID, Workload: topology.HookFor(role),
 				Partition: slices.Min(slow), Partitions: len(slow),
+				Error: failures.PrintableError(d.deliveries[slices.Min(slow)].background.seen),
 			})
 		}
 	}

@@ -3,6 +3,8 @@ package hooks
 import (
 	"cmp"
 	"context"
+	"crypto/rand"
+	"runtime/pprof"
 	"slices"
 	"time"
 
@@ -42,7 +44,7 @@ type jobResult struct {
 	transitionsDone int       // number of TransitionFuncs that succeeded
 	changesDone     int       // number of ChangeFuncs that succeeded
 	hookErr         error     // error of the hook that failed
-	changeCalledAt  time.Time // when the last successful ChangeFunc was called
+	changeCalledAt  time.Time // when the last ChangeFunc was called, or zero
 	sourceErr       error     // the source did not respond after the copy
 	ackErr          error     // error from sending the acknowledgement
 	canceled        bool      // the assignment was superseded, or the node is stopping
@@ -52,6 +54,7 @@ type jobResult struct {
 type copyRequest struct {
 	partitionID string
 	from, to    *public.Node
+	label       string // for the goroutines that the call starts, or "" if nothing waits for them
 }
 
 // newCopyRequest describes a copy of p to the target node, from the preferred source if there is one.
@@ -148,6 +151,8 @@ func (d *Dispatcher) planJob(j *job, progress *delivery) {
 		j.deliver = false
 	} else if j.assignment.Role == topology.RoleLearner && !j.deliver {
 		d.planCopyAck(j, progress, p)
+	} else if j.assignment.Role == topology.RoleLearner && d.awaitsEarlierCopy(progress) {
+		d.awaitLook(j)
 	}
 	if !t.Active(self) {
 		j.ack = "" // The cluster would refuse it, and gives the node new assignments when it returns.
@@ -172,6 +177,9 @@ func (d *Dispatcher) planChangeHooks(j *job, progress *delivery, p *topology.Par
 	if from := j.localCopy.from; from != nil {
 		j.source = t.Node(from.ID)
 		progress.unconfirmed.source = copyID{node: from.ID, session: p.Replica(from.ID).Session}
+		if d.config.MinCopyTime > 0 {
+			j.localCopy.label = rand.Text() // It is unique, also among several nodes in one process.
+		}
 	}
 	j.notifyHooks = d.changeHooks
 	copies := remoteCopies(t, p, self)
@@ -196,6 +204,9 @@ func (d *Dispatcher) finishJob(progress *delivery, j job, result jobResult) (kee
 	progress.cancel = nil
 	progress.transitionsDone += result.transitionsDone
 	progress.changesDone += result.changesDone
+	if j.localCopy.label != "" && !result.changeCalledAt.IsZero() { // A hook that panics may leave goroutines too.
+		progress.background = backgroundCopy{label: j.localCopy.label, source: j.source.ID, startedAt: time.Now()}
+	}
 	switch {
 	case result.changesDone > 0:
 		progress.unconfirmed.calledAt = result.changeCalledAt
@@ -211,7 +222,7 @@ func (d *Dispatcher) finishJob(progress *delivery, j job, result jobResult) (kee
 		if superseded {
 			return true
 		}
-		progress.recordFailure(errorText)
+		progress.recordFailure(errorText, result.canceled)
 		if j.assignment.Role == topology.RoleLearner && !result.canceled {
 			progress.copySince = cmp.Or(progress.copySince, progress.pendingSince)
 			if progress.failedCopies++; progress.failedCopies >= quickCopyAttempts {
@@ -289,7 +300,9 @@ func (d *Dispatcher) runJob(ctx context.Context, j job) (result jobResult) {
 	if result.sourceErr = d.reachSource(ctx, j); result.sourceErr != nil {
 		return result
 	}
-	d.logCopyAck(j)
+	if j.ack == fsm.AckPostponed || j.ack == fsm.AckFailed {
+		d.config.Logger.Warn("copy postponed", "partition", j.transition.PartitionID, "error", j.ackDetail)
+	}
 	ackCtx, cancel := context.WithTimeout(ctx, ackTimeout)
 	defer cancel()
 	result.ackErr = d.config.Acker.Ack(ackCtx, fsm.Ack{
@@ -324,11 +337,10 @@ func (d *Dispatcher) deliverAssignment(ctx context.Context, j job) (result jobRe
 		return result
 	}
 	for _, hook := range j.changeHooks {
-		calledAt := time.Now()
+		result.changeCalledAt = time.Now()
 		err := d.callChangeHook(hook, j.localCopy)
 		if err == nil {
 			result.changesDone++ // It cannot see ctx, so it need not run again for this assignment.
-			result.changeCalledAt = calledAt
 		}
 		result.hookErr = cmp.Or(err, ctx.Err())
 		if result.hookErr != nil {
@@ -354,8 +366,12 @@ func (d *Dispatcher) excuseRefusal(j job, err error) error {
 }
 
 // callChangeHook calls a ChangeFunc. It clones the nodes, so that the hook may modify them.
+// The label needs no removal, because callHook runs each call on a new goroutine.
 func (d *Dispatcher) callChangeHook(hook ChangeFunc, request copyRequest) error {
 	return d.callHook(func() error {
+		if request.label != "" {
+			pprof.SetGoroutineLabels(pprof.WithLabels(d.ctx, pprof.Labels(copyLabel, request.label)))
+		}
 		hook(request.partitionID, cloneNode(request.from), cloneNode(request.to))
 		return nil
 	})

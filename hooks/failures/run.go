@@ -20,6 +20,10 @@ const (
 // then fails, again and again. A call that has run for 30 s proves nothing. A call therefore ends the streak when it
 // has run twice as long as each of the last two failed calls.
 type Run struct {
+	// IsCopy means that the next call may wait for minutes, behind those of other partitions. One failure is then a
+	// problem, unless a prompt call shows a recovery.
+	IsCopy bool
+
 	streak    streak
 	callStart time.Time        // zero between calls
 	lasted    [2]time.Duration // of the last two failed calls
@@ -39,7 +43,10 @@ func (r *Run) Fail(now time.Time, errorText string) {
 }
 
 // IsFailing reports whether the failures are a problem.
-func (r *Run) IsFailing(now time.Time) bool { return r.streak.isProblem() && !r.hasRecovered(now) }
+func (r *Run) IsFailing(now time.Time) bool {
+	isOverdue := r.IsCopy && now.Sub(r.streak.first) >= minSpan+minRecovery
+	return (r.streak.isProblem() || isOverdue) && !r.hasRecovered(now)
+}
 
 func (r *Run) hasRecovered(now time.Time) bool {
 	needed := min(max(minRecovery, 2*r.lasted[0], 2*r.lasted[1]), maxRecovery)

@@ -2,10 +2,8 @@ package systemtest
 
 import (
 	"context"
-	"log/slog"
 	"strings"
 	"sync"
-	"sync/atomic"
 	"testing"
 	"time"
 
@@ -34,51 +32,31 @@ func onOwnCopy(ck *clusterkit.ClusterKit, copyFrom func(partitionID string, sour
 	})
 }
 
-// lineCounter is a log that counts the lines with a text.
-type lineCounter struct {
-	text  string
-	count atomic.Int32
-}
-
-func (c *lineCounter) Write(line []byte) (int, error) {
-	if strings.Contains(string(line), c.text) {
-		c.count.Add(1)
-	}
-	return len(line), nil
-}
-
 // A restarted node has 16 copies to make, and two slots.
 func TestMinCopyTime_DelaysReadinessWithoutHoldingASlot(t *testing.T) {
 	for name, test := range map[string]struct {
 		option, hook, ready time.Duration
-		warnings            int32
 	}{
-		"default":            {ready: 5 * time.Second, warnings: 1},
-		"longer":             {option: 30 * time.Second, ready: 30 * time.Second, warnings: 1},
+		"default":            {ready: 5 * time.Second},
+		"longer":             {option: 30 * time.Second, ready: 30 * time.Second},
 		"off":                {option: -1},
 		"a hook that blocks": {hook: 5 * time.Second, ready: 40 * time.Second},
 	} {
 		t.Run(name, func(t *testing.T) {
 			bubble.Test(t, func(t *testing.T) {
-				warnings := &lineCounter{text: "set MinCopyTime to -1"}
 				c := clustertest.NewCluster(t, 3, func(ck *clusterkit.ClusterKit) any {
 					onOwnCopy(ck, func(string, *clusterkit.Node) { time.Sleep(test.hook) })
 					return nil
 				}, func(_ int, o *clusterkit.Options) {
 					o.Config.PartitionCount, o.MinCopyTime = 16, test.option
-					o.Logger = slog.New(slog.NewTextHandler(warnings, nil))
 				})
 				must(t, c.Node(0).Admin().Configure(t.Context(), clusterkit.Settings{NodeCopies: 2}))
 				must(t, c.Stop(1))
-				warnings.count.Store(0)
 				started := time.Now()
 				c.Restart(1)
 				must(t, c.Node(1).WaitReady(t.Context()))
 				if took := time.Since(started); took < test.ready || took > test.ready+2*time.Second {
 					t.Errorf("the node is ready after %v, want %v", took, test.ready)
-				}
-				if got := warnings.count.Load(); got != test.warnings {
-					t.Errorf("got %d warnings, want %d", got, test.warnings)
 				}
 			})
 		})

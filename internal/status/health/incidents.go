@@ -122,7 +122,7 @@ func (e evidence) causesOf(p *public.Problem) []*public.Problem {
 	case public.ProblemJobWaiting:
 		cause = e.down(node)
 	case public.ProblemCopyFailed:
-		cause = e.suspension(node, storeDown)
+		cause = cmp.Or(e.suspension(node, storeDown), e.failingCopy(node))
 	case public.ProblemLagging:
 		cause = e.suspension(node, missesWrites...)
 	case public.ProblemDisconnected, public.ProblemForwardsFailing:
@@ -210,7 +210,11 @@ func (e evidence) whyOutOfSync(r *topology.Replica) *public.Problem {
 			cause = e.find(fault.kind, r.Node)
 		}
 	}
-	return cause
+	return cmp.Or(cause, e.failingCopy(r.Node))
+}
+
+func (e evidence) failingCopy(node string) *public.Problem {
+	return e.problems[problemKey{public.ProblemHookFailing, node, copyHook.Name}]
 }
 
 // outage returns the problem which says that a node or its store is down.

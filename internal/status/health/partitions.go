@@ -107,6 +107,8 @@ func missingReplicas(t *topology.Topology) (problems []public.Problem) {
 		advice = fmt.Sprintf("add nodes, because the cluster has only %d", len(t.Nodes))
 	case t.Pause != nil && t.Pause.Reason == topology.PauseOperator:
 		advice = "start any node that is down, or run clusterkit resume"
+	case slices.ContainsFunc(t.ServiceProblems(), IsFailingCopy):
+		advice = "start any node that is down, and fix the cause of the failing copies, or roll back the build"
 	}
 	if len(refusing) > 0 {
 		problems = append(problems, public.Problem{
