@@ -26,16 +26,17 @@ const (
 	waitPrefix = "store waits for a witness: "
 )
 
-// withWait adds the partitions whose primary waits for a witness to the problems of the node's hooks.
+// WithWait implements attach.Store.
 //
 // The wait outlasts any timeout of the hook, but another primary would only wait too. So it replaces the problems of
-// promotions, for which the cluster would suspend the node.
-func (s *Store) withWait(t *topology.Topology, problems []topology.ServiceProblem) []topology.ServiceProblem {
-	self := s.host.ID()
+// promotions, for which the cluster would suspend the node. Nor is a learner to blame if its primary waits.
+func (a attachment) WithWait(problems []topology.ServiceProblem) []topology.ServiceProblem {
+	t, self := a.ownership.Topology(), a.host.ID()
+	problems = slices.DeleteFunc(problems, func(p topology.ServiceProblem) bool { return copiesFromWaiting(t, p) })
 	wait := topology.ServiceProblem{
 		Kind: topology.ProblemHookSlow, Node: self, Workload: topology.HookFor(topology.RolePrimary),
 	}
-	s.witness.inquiry.view(func(e *evidence) {
+	a.witness.inquiry.view(func(e *evidence) {
 		for _, p := range t.Partitions {
 			if p.Primary != self || !e.isOverdue {
 				continue
@@ -54,6 +55,16 @@ func (s *Store) withWait(t *topology.Topology, problems []topology.ServiceProble
 	}
 	isOfPromotion := func(p topology.ServiceProblem) bool { return p.Workload == wait.Workload }
 	return append(slices.DeleteFunc(problems, isOfPromotion), wait)
+}
+
+// copiesFromWaiting reports whether a problem is that of a learner whose primary has reported a wait.
+func copiesFromWaiting(t *topology.Topology, p topology.ServiceProblem) bool {
+	if p.Workload != topology.HookFor(topology.RoleLearner) || p.Partition >= len(t.Partitions) {
+		return false
+	}
+	isWait := func(other topology.ServiceProblem) bool { return strings.HasPrefix(other.Error, waitPrefix) }
+	primary := t.Node(t.Partitions[p.Partition].Primary)
+	return primary != nil && slices.ContainsFunc(primary.Problems, isWait)
 }
 
 // waitAdvice returns the ways to end the wait of a node.

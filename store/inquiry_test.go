@@ -231,6 +231,7 @@ func TestInquiry_EndsWithAWitnessOrAnOperator(t *testing.T) {
 				l.leaveAlone(holders, others, func() {})
 				epoch := l.latest().Partitions[0].Epoch
 				time.Sleep(3 * time.Minute)
+				l.checkWaitIsExplained(holders, others[0])
 				if l.serves(holders[0], 0) || l.latest().Partitions[0].Epoch != epoch {
 					t.Fatalf("the node does not wait as the primary: %+v", l.latest().Partitions[0])
 				}
@@ -244,6 +245,23 @@ func TestInquiry_EndsWithAWitnessOrAnOperator(t *testing.T) {
 				}
 			})
 		})
+	}
+}
+
+// checkWaitIsExplained fails the test unless health names the ways out, and no node is suspended.
+func (l *lab) checkWaitIsExplained(holders []int, observer int) {
+	l.t.Helper()
+	want := fmt.Sprintf("start node-%d or node-%d, or accept a possible loss of writes with clusterkit promote node-%d",
+		holders[1], holders[2], holders[0])
+	problems := l.Node(observer).Health().Problems
+	explains := func(p topology.Problem) bool {
+		return p.Severity == topology.SeverityCritical && p.Advice == want && strings.Contains(p.Message, "partition-0")
+	}
+	blames := func(p topology.Problem) bool {
+		return p.Kind == topology.ProblemSuspended || p.Kind == topology.ProblemHookFailing
+	}
+	if !slices.ContainsFunc(problems, explains) || slices.ContainsFunc(problems, blames) {
+		l.t.Errorf("got the problems %+v, want the advice %q, and no blame", problems, want)
 	}
 }
 

@@ -323,7 +323,6 @@ func (s *Store) isReportedDown() bool {
 }
 
 // Problems implements attach.Store.
-func (a attachment) Problems(ofHooks ...topology.ServiceProblem) []topology.ServiceProblem {
-	t := a.ownership.Topology()
-	return append(problemsOf(a.calls.faults(time.Now()), t, a.host.ID()), a.withWait(t, ofHooks)...)
+func (a attachment) Problems() []topology.ServiceProblem {
+	return problemsOf(a.calls.faults(time.Now()), a.ownership.Topology(), a.host.ID())
 }

@@ -76,10 +76,11 @@ type Store interface {
 	Admit(ctx context.Context, clusterID string, partitions int, ask AskMembers) error
 	// Run follows a successful Open. It returns once ctx has ended, with the cause ErrStopped after a graceful stop.
 	Run(ctx context.Context) error
-	// Problems returns the methods of the store that fail or hang, and then the problems of the node's hooks, some of
-	// which it explains. Counts returns its counters. Neither blocks.
-	Problems(ofHooks ...topology.ServiceProblem) []topology.ServiceProblem
+	// Problems returns the methods of the store that fail or hang, and Counts its counters. Neither blocks.
+	Problems() []topology.ServiceProblem
 	Counts() map[string]uint64
+	// WithWait returns the problems of the node's hooks, with the reason why its promotions wait. It does not block.
+	WithWait(ofHooks []topology.ServiceProblem) []topology.ServiceProblem
 	// EndWait lets a restarted primary serve partitions although no other replica has confirmed the age of its data.
 	// No IDs mean all partitions. It returns the IDs of those that were waiting.
 	EndWait(ctx context.Context, nodeID string, partitionIDs []string) []string
