@@ -67,7 +67,8 @@
 //
 // A replica whose store is down, or whose copies fail, for HealAfter does not count toward the replication
 // factor, and the planner chooses another node. The failed replica stays in the topology, and is retried. This
-// keeps the planner from choosing the same node again. See out.go.
+// keeps the planner from choosing the same node again. See out.go. A node that seems unable to copy anything gets no
+// new replicas, so the others divide its share. See failingReceivers.
 //
 // [Admin.Plan]: https://pkg.go.dev/github.com/skshohagmiah/clusterkit#Admin.Plan
 // [Admin.Drain]: https://pkg.go.dev/github.com/skshohagmiah/clusterkit#Admin.Drain

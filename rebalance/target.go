@@ -40,7 +40,7 @@ func newPlacementModel(in *Input) *placementModel {
 	t := in.Topology
 	m := &placementModel{index: make(map[string]int32), usage: t.DiskUsage(), topo: t}
 	m.singletonHosts = make(map[int]int32)
-	slow, backoffs := slowNodes(in), backoffsIn(in.Memory)
+	slow, failing, backoffs := slowNodes(in), failingReceivers(t), backoffsIn(in.Memory)
 	for _, n := range t.Nodes {
 		if !mayKeepReplicas(in, n) {
 			continue
@@ -52,7 +52,8 @@ func newPlacementModel(in *Input) *placementModel {
 		m.nodes = append(m.nodes, n)
 		m.problem.Nodes = append(m.problem.Nodes, placement.Node{
 			Key: n.ID, Zone: n.Zone, Weight: n.Weight,
-			Cordoned: missesWrites || slow[n.ID] || in.excluded[n.ID] > 0 || !n.CanTakeReplicas() || !n.Stays(),
+			Cordoned: missesWrites || slow[n.ID] || failing[n.ID] || in.excluded[n.ID] > 0 ||
+				!n.CanTakeReplicas() || !n.Stays(),
 		})
 	}
 	m.problem.ReplicationFactor = t.Config.ReplicationFactor
