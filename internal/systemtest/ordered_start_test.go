@@ -3,7 +3,6 @@ package systemtest
 import (
 	"context"
 	"fmt"
-	"sync/atomic"
 	"testing"
 	"time"
 
@@ -55,37 +54,5 @@ func startInOrder(t *testing.T, storage clusterkit.Storage) {
 			}
 		}
 		c.WaitHealthy()
-	})
-}
-
-// In the middle of a rollout, the only node with the data crashes. If its successor became ready now, the orchestrator
-// would delete that node's disk. But the successor must not wait forever either.
-func TestReady_WaitsForACrashedSourceUntilHealAfter(t *testing.T) {
-	bubble.Test(t, func(t *testing.T) {
-		var copyTime atomic.Int64
-		c := clustertest.NewCluster(t, 2, func(ck *clusterkit.ClusterKit) any {
-			slowCopies(&copyTime)(ck)
-			return nil
-		})
-		time.Sleep(61 * time.Second)
-		copyTime.Store(int64(time.Hour))
-		c.Restart(2)
-		must(t, shutDownNodes(t, c, 1, 0))
-		c.Restart(3)
-		isReadyWithin := func(d time.Duration) bool {
-			ctx, cancel := context.WithTimeout(t.Context(), d)
-			defer cancel()
-			return c.Node(3).WaitReady(ctx) == nil
-		}
-		if isReadyWithin(15 * time.Second) {
-			t.Fatal("the new node is ready without a copy")
-		}
-		c.Kill(1)
-		if isReadyWithin(50 * time.Second) {
-			t.Fatal("the crash of the source has made the new node ready")
-		}
-		if !isReadyWithin(20 * time.Second) {
-			t.Fatal("the new node still waits for an offline partition")
-		}
 	})
 }

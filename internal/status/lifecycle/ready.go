@@ -8,6 +8,7 @@ import (
 	"maps"
 	"slices"
 	"strings"
+	"sync"
 	"sync/atomic"
 	"time"
 
@@ -44,8 +45,7 @@ type Readiness struct {
 	nameError atomic.Pointer[string] // the latest error of ResolveOwnNames, while WatchOwnNames runs
 	wasReady  atomic.Bool            // true once all checks have passed
 	isLeaving atomic.Bool            // follows IntentLeave, and outlasts the removal of the node's record
-	// lastCopyWait is when this node, having started empty, last found that it has to wait for a copy.
-	lastCopyWait atomic.Pointer[time.Time]
+	awaited   sync.Map               // the IDs of the partitions whose copies this process has waited for
 }
 
 // Ready returns the checks behind GET /ready. The node can serve requests if all of them pass.
@@ -63,6 +63,22 @@ func (r *Readiness) Observe(t *topology.Topology, self *topology.Node) {
 	r.Tracker.Apply(topologyEvent(t, self))
 	if listed := t.NodeByUUID(self.UUID); listed != nil {
 		r.isLeaving.Store(listed.Intent == topology.IntentLeave)
+		r.recordAwaited(t, listed)
+	}
+}
+
+// recordAwaited remembers the partitions for which a node that has started empty waits in t. The checks cannot do that,
+// because they may not run before a source fails.
+func (r *Readiness) recordAwaited(t *topology.Topology, self *topology.Node) {
+	isNewOwner := self.Newcomer || (r.Identity.Incarnation() == 1 && !self.ForwardOnly)
+	isVolatile := self.Storage == topology.StorageVolatile
+	if r.wasReady.Load() || (!isNewOwner && !isVolatile && !hasEmptiedReplica(t, self.ID)) {
+		return
+	}
+	for _, p := range t.Partitions {
+		if p.Primary != "" && awaitsCopy(t, p, self.ID, isNewOwner) {
+			r.awaited.Store(p.ID, true)
+		}
 	}
 }
 
@@ -178,8 +194,8 @@ func (r *Readiness) replicasCheck(peers *mesh.Directory, t *topology.Topology) c
 		isNewNode := peers != nil && r.Identity.Incarnation() == 1
 		isNewOwner, isNewVoter := isNewNode && !r.Config.ForwardOnly, isNewNode && !r.Config.NonVoter
 		check.Detail = PendingReplicaWork(t, r.Config.NodeID, isNewOwner)
-		if isNewOwner || r.Config.Storage == topology.StorageVolatile || hasEmptiedReplica(t, r.Config.NodeID) {
-			check.Detail = r.outlastCrashedSource(peers, t, check.Detail)
+		if check.Detail == "" && peers != nil {
+			check.Detail = r.describeLostSource(peers, t)
 		}
 		if tables := r.Tables(); tables != nil {
 			check.Detail = cmp.Or(tables.ReadyObstacle(), check.Detail)
@@ -199,28 +215,36 @@ func hasEmptiedReplica(t *topology.Topology, nodeID string) bool {
 	})
 }
 
-// outlastCrashedSource extends the wait of a node that has started empty, if a partition goes offline during it.
-// pending is the result of PendingReplicaWork, which ignores such a partition.
+// describeLostSource extends the wait of a node that has started empty, while a partition that it was waiting for is
+// offline. PendingReplicaWork ignores such a partition.
 //
 // Suppose that the last old pod crashes while it is being copied. If this node became ready, the rollout would delete
-// that pod's disk. The node therefore gives it HealAfter to return, but no longer, so that readiness cannot deadlock.
-// It does not wait for a node that it has never seen: after a power failure, that node may be the next to start.
-func (r *Readiness) outlastCrashedSource(peers *mesh.Directory, t *topology.Topology, pending string) string {
-	if pending != "" {
-		r.lastCopyWait.Store(new(time.Now()))
-		return pending
-	}
-	isUnseen := func(nodeID string) bool {
-		_, seen := peers.Gossip.Member(t.Node(nodeID).UUID)
-		return !seen
-	}
-	lostSource := func(g topology.OfflineGroup) bool { return !slices.ContainsFunc(g.AwaitedNodes, isUnseen) }
-	last := r.lastCopyWait.Load()
-	if peers != nil && last != nil && time.Since(*last) < t.Settings.WithDefaults().HealAfter &&
-		slices.ContainsFunc(t.OfflinePartitions(), lostSource) {
-		return "partitions are offline, and cannot be copied: start their nodes"
+// that pod's disk. The node therefore waits until the pod returns, or an operator accepts the loss. It does not wait
+// for a node that it has never seen: after a power failure, that node may be the next to start.
+func (r *Readiness) describeLostSource(peers *mesh.Directory, t *topology.Topology) string {
+	self := t.Node(r.Config.NodeID)
+	isRestarted := self != nil && r.Identity.Incarnation() > 1
+	for _, p := range t.Partitions {
+		_, wasAwaited := r.awaited.Load(p.ID)
+		status, _ := t.OfflineStatus(p)
+		for _, id := range status.AwaitedNodes {
+			_, isSeen := peers.Gossip.Member(t.Node(id).UUID)
+			if (wasAwaited && isSeen) || (isRestarted && wasLostBeforeRestart(t, self, t.Node(id))) {
+				return fmt.Sprintf("%s is offline, and cannot be copied: bring back %s with its data, or "+
+					"accept the loss with promote or remove --force, as clusterkit status advises", p.ID, id)
+			}
+		}
 	}
 	return ""
+}
+
+// wasLostBeforeRestart reports whether source has failed since the new node self first joined, so that an earlier
+// process of self has seen it. Some node must have run all that time, which rules out a power failure. A node that has
+// lost its data in a restart is also a newcomer, but may be an old member.
+func wasLostBeforeRestart(t *topology.Topology, self, source *topology.Node) bool {
+	hasKeptRunning := func(n *topology.Node) bool { return t.Active(n.ID) && n.StateIndex < self.JoinIndex }
+	return self.Newcomer && self.Storage == topology.StorageDurable && self.StoreGeneration == 0 &&
+		source.StateIndex > self.JoinIndex && slices.ContainsFunc(t.Nodes, hasKeptRunning)
 }
 
 // servedCheck fails while this node may serve no partition. Offline partitions appear in the
@@ -259,8 +283,7 @@ func PendingReplicaWork(t *topology.Topology, nodeID string, isNewOwner bool) st
 		case local != nil && local.HasBadData(): // The node's other replicas keep serving during the repair.
 		case local != nil && local.NeedsCopy() && lacksHook:
 			return topology.ReasonNoCopyHook
-		case local != nil && local.NeedsCopy() && !local.CopyFailed(),
-			isNewOwner && t.LacksRedundancy(p):
+		case awaitsCopy(t, p, nodeID, isNewOwner):
 			waiting = append(waiting, p)
 		}
 	}
@@ -269,6 +292,12 @@ func PendingReplicaWork(t *topology.Topology, nodeID string, isNewOwner bool) st
 	}
 	return fmt.Sprintf("%d of %d partitions need a copy before another node may stop: %s",
 		len(waiting), len(t.Partitions), describeCopies(t, waiting))
+}
+
+// awaitsCopy reports whether a starting node waits for a copy of p, to itself or to another node.
+func awaitsCopy(t *topology.Topology, p *topology.Partition, nodeID string, isNewOwner bool) bool {
+	local := p.Replica(nodeID)
+	return (local != nil && local.NeedsCopy() && !local.CopyFailed()) || (isNewOwner && t.LacksRedundancy(p))
 }
 
 // allNodesMustCatchUp reports whether all partitions accept writes, but each active node with replicas has one that
