@@ -33,7 +33,7 @@ type readCheck struct {
 // confirmRead returns nil if what the caller has read from the backend was this node's data. Without a bookmark it
 // cannot tell, and returns nil too.
 func (s *Store) confirmRead(ctx context.Context) error {
-	if s.bookmarks == nil {
+	if !s.hasOwnBookmark() {
 		return nil
 	}
 	s.reads.mu.Lock()

@@ -1,6 +1,6 @@
 // Package store replicates a database that you bring, such as PostgreSQL, Redis, bbolt or RocksDB. Each node has a
-// database of its own. You implement the four methods of [Backend], and the package orders the changes, sends them to
-// the other replicas, and copies partitions. docs/own-storage.md shows a whole store.
+// database of its own. You implement the four methods of [Backend] and the two of [Bookmarker]. The package orders the
+// changes, sends them to the other replicas, and copies partitions. docs/own-storage.md shows a whole store.
 //
 // Suppose that node-2 is the primary of the key "color", with followers on node-1 and node-3:
 //
@@ -18,6 +18,6 @@
 //
 // No acknowledged write is lost while one in-sync replica keeps its data. But the package keeps no log, so a
 // write that has failed may be on only some replicas. The primary then lets each follower that differs catch up or
-// copy, as soon as the partition can spare it. If the primary changes before that repair ends, a failed write that
-// a client has read can vanish. If that is too weak, or a rule spans several keys, use package replica/statemachine.
+// copy, as soon as the partition can spare it. A failed write can vanish until then, but not once [Store.Read] has
+// returned it. If a rule spans several keys, use package replica/statemachine.
 package store

@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"io/fs"
 	"net"
 	"os"
 	"path/filepath"
@@ -34,12 +33,11 @@ func (a attachment) Open(start attach.StoreStart) (attach.StoreProof, error) {
 	if err := a.open(start); err != nil {
 		return attach.StoreProof{}, fmt.Errorf("clusterkit: open the store: %w", err)
 	}
-	return attach.StoreProof{IsChecked: start.IsVolatile || a.bookmarks != nil, Incarnation: a.predecessor}, nil
+	return attach.StoreProof{IsChecked: start.IsVolatile || a.hasOwnBookmark(), Incarnation: a.predecessor}, nil
 }
 
 func (s *Store) open(start attach.StoreStart) error {
-	bookmarker, hasBookmark := s.backend.(Bookmarker)
-	if !hasBookmark && !start.IsVolatile && !s.isInDataDir {
+	if !s.hasOwnBookmark() && !start.IsVolatile && !s.isInDataDir {
 		return errNoBookmark
 	}
 	s.admission.start = start
@@ -64,16 +62,8 @@ func (s *Store) open(start attach.StoreStart) error {
 		s.servers = append(s.servers, func() { s.serve(listener, handle) })
 	}
 
-	path := filepath.Join(s.host.DataDir(), recordFile)
-	if !hasBookmark || start.IsVolatile {
-		// A later build must not compare the database with a bookmark that this one has not advanced.
-		if err := os.Remove(path); err != nil && !errors.Is(err, fs.ErrNotExist) {
-			return err
-		}
-		path = ""
-	}
-	if hasBookmark {
-		s.bookmarks = s.newBookmarkTracker(bookmarker, path, start)
+	if err := s.trackBookmark(start); err != nil {
+		return err
 	}
 	if start.ClusterID != "" || start.IsVolatile {
 		return s.takeDatabase(start.ClusterID)
@@ -82,14 +72,39 @@ func (s *Store) open(start attach.StoreStart) error {
 	return err
 }
 
-func (s *Store) newBookmarkTracker(backend Bookmarker, path string, start attach.StoreStart) *bookmarkTracker {
-	return &bookmarkTracker{
-		backend: backend, path: path, start: start.Count, recordLoss: start.RecordLoss, logger: s.logger, calls: s.calls,
-		stateForCrash: s.stateForCrash, clusterID: func() string { return s.ownership.Topology().ClusterID },
-		clusterVersion: func() int { return s.ownership.Topology().ClusterVersion },
-		writing:        make(chan struct{}, 1), saved: make(map[int]savedProgress),
-		foreign: make(chan struct{}, 1), witness: s.witness,
+// hasOwnBookmark reports whether the store notices if the data of the backend is replaced.
+func (s *Store) hasOwnBookmark() bool {
+	_, ok := s.backend.(Bookmarker)
+	return ok
+}
+
+// trackBookmark sets s.bookmarks, except for a volatile store without a bookmark.
+func (s *Store) trackBookmark(start attach.StoreStart) error {
+	path := filepath.Join(s.host.DataDir(), recordFile)
+	if start.IsVolatile {
+		// A later build must not compare the database with a bookmark that this one has not advanced.
+		if err := os.RemoveAll(path); err != nil {
+			return err
+		}
+		path = ""
 	}
+	backend, _ := s.backend.(Bookmarker)
+	switch inDir, err := openDirBookmark(s.host.DataDir(), backend == nil && !start.IsVolatile); {
+	case err != nil:
+		return err
+	case inDir != nil:
+		backend = inDir
+	case backend == nil:
+		return nil
+	}
+	s.bookmarks = &bookmarkTracker{
+		backend: backend, path: path, start: start.Count, recordLoss: start.RecordLoss,
+		logger: s.logger, calls: s.calls, witness: s.witness, stateForCrash: s.stateForCrash,
+		clusterID:      func() string { return s.ownership.Topology().ClusterID },
+		clusterVersion: func() int { return s.ownership.Topology().ClusterVersion },
+		writing:        make(chan struct{}, 1), foreign: make(chan struct{}, 1), saved: make(map[int]savedProgress),
+	}
+	return nil
 }
 
 // takeDatabase makes the database that of a cluster's node, and lets Run begin.
@@ -104,7 +119,9 @@ func (s *Store) takeDatabase(clusterID string) error {
 		if err != nil {
 			return err
 		}
-		s.inherit(state)
+		if s.hasOwnBookmark() {
+			s.inherit(state)
+		}
 		return s.bookmarks.advance(ctx)
 	})
 	switch {

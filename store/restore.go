@@ -88,7 +88,7 @@ func (s *Store) serveRestore(w http.ResponseWriter, r *http.Request) error {
 }
 
 // checkReplaceable returns an error if a restore could not end, or would replace a store in use without permission.
-// The four methods cannot tell whether a database is empty, so it goes by what the nodes know.
+// A search for rows could take long, so it goes by what the nodes know.
 func (s *Store) checkReplaceable(ctx context.Context, t *topology.Topology, in *storebackup.RestoreRequest) error {
 	isUsed, err := s.askEachPrimary(ctx)
 	if err != nil {

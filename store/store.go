@@ -40,6 +40,7 @@ type Change struct {
 //
 // The calls of Apply, Load and Drop for one partition never overlap. All other calls may, and so may your own reads.
 // A method must change nothing after it has returned, so wait for a slow database instead of giving up on it.
+// If a connection breaks, the server must refuse that call once it has seen a later one, as in examples/postgres.
 // If a method fails, panics or hangs, the cluster continues without that replica, and its health names the method.
 type Backend interface {
 	// Apply stores changes in their order. They may belong to different partitions. With StorageDurable, it returns
@@ -130,7 +131,7 @@ type Store struct {
 
 	links     links
 	calls     *callMonitor
-	bookmarks *bookmarkTracker // nil unless the backend is a Bookmarker
+	bookmarks *bookmarkTracker // nil for a volatile backend that is no Bookmarker
 	// predecessor is the last registered process whose writes the bookmark has vouched for at the start, or 0.
 	predecessor uint64
 	reads       readChecks
