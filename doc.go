@@ -52,7 +52,7 @@
 // # If you bring a storage engine
 //
 // Package [github.com/skshohagmiah/clusterkit/store] replicates PostgreSQL, Redis
-// or another database through four methods.
+// or another database through six methods.
 // Package [github.com/skshohagmiah/clusterkit/replica/statemachine] shards and
 // replicates SQLite, a search index or a map. You write how one partition applies
 // a command and saves a snapshot. ClusterKit gives all its replicas the same
