@@ -58,7 +58,7 @@ func (s *Store) dropLooseLocked(p *partition) {
 	}
 }
 
-// inheritance describes the data with which a primary has begun its epoch. It is immutable.
+// inheritance describes the data with which a primary has begun its epoch. Only resolveUncertainty uses it.
 type inheritance struct {
 	partition int
 	epoch     uint64
@@ -66,7 +66,8 @@ type inheritance struct {
 	// loose has the changes beyond progress.complete. It is nil if there are none, or if they are unknown.
 	loose map[string]Change
 	past  pastEntries
-	// hasForgotten says that a restart has cost the replica its exact position.
+	// hasForgotten says that a restart has cost the replica its exact position, and that no follower has shown a
+	// failed write since.
 	hasForgotten bool
 }
 
@@ -80,16 +81,21 @@ type followerState struct {
 	IsFailing bool
 }
 
+// showsFailedWriteBefore reports whether the follower knows that a write of an earlier epoch has not reached all
+// replicas.
+func (f followerState) showsFailedWriteBefore(epoch uint64) bool {
+	return f.Complete != f.Newest && f.Newest.Epoch < epoch
+}
+
 // lackedBy returns the latest change of each key for which a follower may have an older value than the primary had. It
 // returns false if any key could be among them. A follower that is ahead lacks nothing: its further changes are failed
 // writes, which may take effect late.
 func (in *inheritance) lackedBy(f followerState) (changes map[string]Change, ok bool) {
 	own := in.progress
-	hasMissedChange := f.IsKnown && f.Complete != f.Newest && f.Newest.Epoch < in.epoch
 	switch {
 	case f.IsKnown && f.Complete.Epoch == in.epoch: // It has continued from this node's data, or has copied it.
 		return nil, true
-	case (in.hasForgotten && !hasMissedChange) || f.HasForgotten:
+	case (in.hasForgotten && own.complete == own.newest) || f.HasForgotten:
 		// Nothing says which writes were in flight at a crash, or that there were any. To wait for a copy would stop
 		// all reads after each power failure.
 		return nil, true

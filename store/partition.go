@@ -72,6 +72,11 @@ func (p *partition) progressAfterCrash() progress {
 	if !have.isKnown || have.unsureIn == 0 || (!p.isIdle() && have.newest.Epoch != p.epoch) {
 		return progress{}
 	}
+	if p.term.hasFailedWrites() {
+		// The progress of a primary is of no use for a catch-up, because a crash ends its epoch. Being inexact, it
+		// tells the next primary that the replicas differ.
+		have.newest.Sequence++
+	}
 	return have
 }
 

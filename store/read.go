@@ -1,6 +1,7 @@
 package store
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -37,8 +38,8 @@ func (s *Store) Read(ctx context.Context, key string, read func(partition int) e
 			return err
 		}
 		readErr := read(p.Index) // An error such as "not found" is a result too.
-		if err := s.awaitSettled(ctx, ownership.Token{Partition: p.Index, Epoch: p.Epoch}, key); err != nil {
-			return err
+		if in := (ownership.Token{Partition: p.Index, Epoch: p.Epoch}); !s.hints.isSettled(in, key) {
+			return cmp.Or(s.awaitSettled(ctx, in, key), readErr)
 		}
 		return readErr
 	})
@@ -47,9 +48,6 @@ func (s *Store) Read(ctx context.Context, key string, read func(partition int) e
 // awaitSettled returns nil once a failover keeps whatever the caller has read of a key, or a later value. It does not
 // wait for the writes that begin after it, so a busy key starves no reader.
 func (s *Store) awaitSettled(ctx context.Context, in ownership.Token, key string) error {
-	if s.hints.isSettled(in, key) {
-		return nil
-	}
 	waitCtx, cancel := context.WithTimeoutCause(ctx, settleTimeout, errUnconfirmed)
 	defer cancel()
 	defer context.AfterFunc(s.lifetime, cancel)()

@@ -116,6 +116,13 @@ func (l *lab) killPrimary() (former int) {
 	return former
 }
 
+func (l *lab) setMinimum(minimum int) {
+	l.t.Helper()
+	if err := l.Node(0).Admin().Configure(l.t.Context(), clusterkit.Settings{MinInSyncReplicas: minimum}); err != nil {
+		l.t.Fatal(err)
+	}
+}
+
 // eachMinimum runs a test with the default minimum of in-sync replicas, and with the replication factor. The test gets
 // two keys of partition-0 that have the value "open".
 func eachMinimum(t *testing.T, s setup, test func(t *testing.T, l *lab, key, other string)) {
@@ -123,10 +130,7 @@ func eachMinimum(t *testing.T, s setup, test func(t *testing.T, l *lab, key, oth
 	for _, minimum := range []int{2, 3} {
 		t.Run(fmt.Sprint("minimum ", minimum), func(t *testing.T) {
 			run(t, s, func(t *testing.T, l *lab) {
-				settings := clusterkit.Settings{MinInSyncReplicas: minimum}
-				if err := l.Node(0).Admin().Configure(t.Context(), settings); err != nil {
-					t.Fatal(err)
-				}
+				l.setMinimum(minimum)
 				key, other := l.keyIn(0, "order"), l.keyIn(0, "other")
 				l.mustWrite(key, "open")
 				l.mustWrite(other, "open")
@@ -309,18 +313,30 @@ func TestRead_OfAFailedWriteSurvivesARestartOfAllNodes(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			run(t, setup{}, func(_ *testing.T, l *lab) {
-				key := l.keyIn(0, "order")
-				l.mustWrite(key, "open")
-				repair := l.breakDatabases((*database).refuseChanges, l.followers()...)
-				_, successor := l.roles(0)
-				l.databases[successor].loseResponses()
-				l.mustFailWrite(key, "paid")
+				// Node-2 does not know that it lacks the writes, and no repair can take it out.
+				keys := make([]string, len(l.latest().Partitions))
+				for index := range keys {
+					keys[index] = l.keyIn(index, "order")
+				}
+				l.setMinimum(3)
+				defer l.setMinimum(2) // The repair of the changes that no read has returned needs a spare replica.
+				l.fill("order")
+				l.databases[2].onMethod("Apply", func(ctx context.Context, _ int, _ []store.Change) error {
+					return pause(ctx, time.Hour)
+				})
+				var writers sync.WaitGroup
+				for _, key := range keys {
+					writers.Go(func() { _ = l.write(key, "paid") })
+				}
+				writers.Wait()
 				time.Sleep(time.Second) // The nodes save their positions.
 				end(l)
-				repair()
+				l.databases[2].repair()
 				l.start(0, 1, 2)
-				l.insist(l.keyIn(0, "other"), "value", time.Minute)
-				l.expectLastingRead(key)
+				l.awaitHealth()
+				for _, key := range keys {
+					l.expectLastingRead(key)
+				}
 			})
 		})
 	}

@@ -157,9 +157,9 @@ type Store struct {
 	// unsettledBytes and looseBytes are the same for the last changes of unsettled keys, and for loose changes.
 	unsettledBytes, looseBytes int
 
-	hints hints
-
 	incoming map[int]*incomingPartition // the latest restore of each partition; mu guards it
+
+	hints hints
 }
 
 // New makes a node replicate a backend. Call it before Start, on every node, and close the database only after the

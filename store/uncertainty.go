@@ -224,17 +224,28 @@ func (s *Store) reviewUncertainty(t *term, u *uncertainty, known *topology.Topol
 	return r
 }
 
-// clearFollowers makes the keys unsettled that some followers may lack, and reports whether it has cleared any.
-func (s *Store) clearFollowers(t *term, u *uncertainty, in *inheritance, states map[string]followerState) (hasCleared bool) {
+// clearFollowers makes the keys unsettled that some followers may lack, and reports whether the suspects have changed.
+func (s *Store) clearFollowers(
+	t *term, u *uncertainty, in *inheritance, states map[string]followerState,
+) (hasChanged bool) {
 	if in == nil {
 		return false
 	}
-	for nodeID, state := range states {
-		if lacked, ok := in.lackedBy(state); ok && s.clearFollower(t, u, nodeID, lacked) {
-			hasCleared = true
+	for _, state := range states {
+		if in.hasForgotten && state.showsFailedWriteBefore(in.epoch) { // Any other follower may lack that write.
+			in.hasForgotten = false
+			s.mu.Lock()
+			u.cleared = nil
+			s.mu.Unlock()
+			return true
 		}
 	}
-	return hasCleared
+	for nodeID, state := range states {
+		if lacked, ok := in.lackedBy(state); ok && s.clearFollower(t, u, nodeID, lacked) {
+			hasChanged = true
+		}
+	}
+	return hasChanged
 }
 
 func (s *Store) clearFollower(t *term, u *uncertainty, nodeID string, lacked map[string]Change) bool {

@@ -8,6 +8,7 @@ import (
 
 	"github.com/skshohagmiah/clusterkit/hooks/ownership"
 	"github.com/skshohagmiah/clusterkit/internal/topology"
+	"github.com/skshohagmiah/clusterkit/internal/util/wakeup"
 )
 
 // Unsettled keys
@@ -46,6 +47,19 @@ type unsettledKey struct {
 	changed                    event
 }
 
+// hasFailedWrites reports whether a follower may lack a change that is no longer in flight. A nil term has none.
+func (t *term) hasFailedWrites() bool {
+	if t == nil {
+		return false
+	}
+	for _, k := range t.keys {
+		if k.last != nil {
+			return true
+		}
+	}
+	return t.uncertainty != nil && t.uncertainty.filter != nil
+}
+
 // event wakes all who wait for the next change of something. Store.mu guards it. The zero value is ready to use.
 type event struct{ c chan struct{} }
 
@@ -65,8 +79,9 @@ func (e *event) announce() {
 
 // hints lets the usual read see without a lock that its key is settled. They change only under Store.mu.
 type hints struct {
-	// unsettled counts the unsettled keys by their hash.
-	unsettled [hintSlots]atomic.Int32
+	// These count the unsettled keys. The count of a partition spares most reads the hash.
+	byPartition [topology.MaxPartitions]atomic.Int32
+	byHash      [hintSlots]atomic.Int32
 	// certainIn has the epoch of each partition whose term has no uncertainty, and otherwise 0.
 	certainIn [topology.MaxPartitions]atomic.Uint64
 }
@@ -77,7 +92,13 @@ func slotOf(key string, slots int) uint64 { return maphash.String(keySeed, key) 
 
 // isSettled may miss that a key is settled. A key that becomes uncertain leaves its slot last, so the order matters.
 func (h *hints) isSettled(in ownership.Token, key string) bool {
-	return h.unsettled[slotOf(key, hintSlots)].Load() == 0 && h.certainIn[in.Partition].Load() == in.Epoch
+	return (h.byPartition[in.Partition].Load() == 0 || h.byHash[slotOf(key, hintSlots)].Load() == 0) &&
+		h.certainIn[in.Partition].Load() == in.Epoch
+}
+
+func (h *hints) count(partition int, key string, delta int32) {
+	h.byPartition[partition].Add(delta)
+	h.byHash[slotOf(key, hintSlots)].Add(delta)
 }
 
 // beginTermLocked replaces the term of a partition with one in which all keys are settled. The caller holds s.mu, and
@@ -127,7 +148,7 @@ func (s *Store) unsettleLocked(t *term, key string) *unsettledKey {
 	if k == nil {
 		k = new(unsettledKey)
 		t.keys[key] = k
-		s.hints.unsettled[slotOf(key, hintSlots)].Add(1)
+		s.hints.count(t.partition, key, 1)
 	}
 	return k
 }
@@ -136,7 +157,7 @@ func (s *Store) unsettleLocked(t *term, key string) *unsettledKey {
 func (s *Store) removeKeyLocked(t *term, key string, k *unsettledKey) {
 	s.dropLastLocked(k)
 	delete(t.keys, key)
-	s.hints.unsettled[slotOf(key, hintSlots)].Add(-1)
+	s.hints.count(t.partition, key, -1)
 	k.changed.announce()
 }
 
@@ -144,6 +165,7 @@ func (s *Store) dropLastLocked(k *unsettledKey) {
 	if k.last != nil {
 		s.unsettledBytes -= k.last.size()
 		k.last = nil
+		wakeup.Signal(s.changed)
 	}
 }
 
@@ -158,6 +180,7 @@ func (s *Store) keepLocked(t *term, change Change) bool {
 	}
 	s.unsettleLocked(t, change.Key).last = last
 	s.unsettledBytes += last.size()
+	wakeup.Signal(s.changed) // See progressAfterCrash.
 	return true
 }
 
