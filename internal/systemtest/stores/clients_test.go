@@ -104,8 +104,8 @@ func (p *process) update(ctx context.Context, key string, change func(old, value
 			return []byte(next), err
 		})
 	})
-	if err == nil || errors.Is(err, errExists) {
-		p.world.check("an update on "+p.node.GetMyNodeID(), key, old, began)
+	if err == nil || (errors.Is(err, errExists) && !p.isDead.Load()) {
+		p.world.checkRead("an update on "+p.node.GetMyNodeID(), key, old, began)
 	}
 	return err
 }
@@ -122,7 +122,7 @@ func (p *process) read(ctx context.Context, key string) error {
 		return err
 	})
 	if err == nil && !p.isDead.Load() {
-		p.world.check("a read on "+p.node.GetMyNodeID(), key, value, began)
+		p.world.checkRead("a read on "+p.node.GetMyNodeID(), key, value, began)
 	}
 	return err
 }

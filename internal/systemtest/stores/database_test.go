@@ -165,9 +165,7 @@ func (p *process) claim(method string, partitions ...int) (release func()) {
 }
 
 func (p *process) logf(format string, args ...any) {
-	if *withLogs {
-		p.world.notef("the database of "+p.node.GetMyNodeID()+" "+format, args...)
-	}
+	p.world.logf("the database of "+p.node.GetMyNodeID()+" "+format, args...)
 }
 
 func (p *process) Apply(_ context.Context, changes []store.Change) error {
@@ -303,5 +301,5 @@ func (p *process) query(partition int, key string) (value string, isTrusted bool
 		return "", false, err
 	}
 	value, hasBookmark := p.get(partition, key)
-	return value, hasBookmark || p.world.noBookmark, nil
+	return value, hasBookmark || p.world.inDataDir, nil
 }

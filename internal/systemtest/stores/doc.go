@@ -1,11 +1,14 @@
 // Package stores checks package store under overlapping faults, on whole clusters in virtual time. It has only tests.
 //
 // In a history, clients write, delete, create and append, and never repeat a write that has failed. Concurrently,
-// nodes, links and databases fail in an order that a seed determines. These promises must hold:
+// nodes, links and databases fail in an order that a seed determines. Databases are emptied, directories get lost, and
+// old dumps and volumes return, but some disk always keeps the data. These promises must hold:
 //
 //   - No read and no in-sync replica lacks an acknowledged write, or has a refused one.
+//   - None has a value that is older than one that a client has read.
+//   - Nodes that have all lost their directories form no new cluster, and serve again when the directories return.
 //   - After the faults, the cluster recovers without an operator, and no node remains suspended.
-//   - All replicas of a partition then become equal, also in the keys whose writes have failed.
+//   - All replicas of a partition then become equal, also in the keys whose writes have failed. Those can be read.
 //   - No node keeps rows of a partition that it no longer holds.
 //   - The calls of Apply, Load and Drop for one partition never overlap.
 //

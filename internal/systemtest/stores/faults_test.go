@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"math/rand/v2"
-	"os"
 	"slices"
 	"sync"
 	"sync/atomic"
@@ -18,20 +17,21 @@ import (
 type fault struct {
 	name   string
 	weight int // how often it is drawn
-	// destroysData limits the fault to one per round, because a partition may have only two replicas in sync.
-	// Such a fault also needs a bookmark.
-	destroysData bool
-	inject       func(strike)
+	// separatesData says that the fault separates a database from its DataDir, which settings.inDataDir rules out.
+	separatesData bool
+	inject        func(strike)
 }
 
-// faults lacks the two that docs/guarantees.md excludes: a dump that replaces a running database, and a dump that
-// returns together with an equally old DataDir.
+// faults has those that destroy nothing, and diskFaults the others.
 var faults = []fault{
 	{name: "kill one", weight: 2, inject: func(s strike) { s.restart(s.kill, s.nodes[:1]) }},
 	{name: "kill all", weight: 1, inject: func(s strike) { s.restart(s.kill, s.nodes) }},
 	{name: "stop one", weight: 3, inject: func(s strike) { s.restart(s.stop, s.nodes[:1]) }},
 	{name: "stop two", weight: 1, inject: func(s strike) { s.restart(s.stop, s.nodes[:2]) }},
 	{name: "stop all", weight: 1, inject: func(s strike) { s.restart(s.stop, s.nodes) }},
+	{name: "kill all, and start them in turn", weight: 1, inject: func(s strike) {
+		s.restartInTurn(s.kill, func(int) {})
+	}},
 
 	{name: "isolate one", weight: 2, inject: func(s strike) { s.Partition(s.nodes[0]) }},
 	{name: "isolate two", weight: 1, inject: func(s strike) { s.Partition(s.nodes[:2]...) }},
@@ -50,36 +50,16 @@ var faults = []fault{
 	{name: "uncordon all", weight: 1, inject: func(s strike) { s.uncordon() }},
 	{name: "join", weight: 1, inject: strike.join},
 	{name: "split", weight: 2, inject: strike.split},
-
-	{name: "drain one", weight: 1, destroysData: true, inject: strike.drain},
-	{name: "empty a running database", weight: 2, destroysData: true, inject: func(s strike) {
-		s.databases[s.nodes[0]].replace(contents{})
-	}},
-	{name: "stop one, and empty its database", weight: 1, destroysData: true, inject: func(s strike) {
-		s.restartWith(s.stop, contents{})
-	}},
-	{name: "stop one, and restore its dump", weight: 1, destroysData: true, inject: func(s strike) {
-		s.restartWith(s.stop, s.dumps[s.nodes[0]])
-	}},
-	{name: "kill one, and restore its dump", weight: 1, destroysData: true, inject: func(s strike) {
-		s.restartWith(s.kill, s.dumps[s.nodes[0]])
-	}},
-	{name: "stop one, and give it another's dump", weight: 1, destroysData: true, inject: func(s strike) {
-		s.restartWith(s.stop, s.databases[s.nodes[1]].dump())
-	}},
-	{name: "kill one, and delete its DataDir", weight: 1, destroysData: true, inject: func(s strike) {
-		s.restart(func(nodes ...int) { s.kill(nodes...); s.deleteDataDir(nodes[0]) }, s.nodes[:1])
-	}},
-	{name: "report a loss of data", weight: 1, destroysData: true, inject: func(s strike) {
-		s.callNode(s.nodes[0], (*clusterkit.ClusterKit).ReportDataLoss)
-	}},
 }
 
 // injector injects the faults of one round. They overlap, because each runs in the background.
 type injector struct {
 	*world
-	dumps        [maxNodes]contents    // from the beginning of the round
-	isBusy       [maxNodes]atomic.Bool // A task is stopping or starting the node.
+	dumps   [maxNodes]contents    // from the beginning of the round
+	volumes []volume              // from the beginnings of this round and the earlier ones
+	isBusy  [maxNodes]atomic.Bool // A task is stopping or starting the node.
+	// forgotten is the version of the topology at which a node has got an old volume, or 0. See mayForkRaftLog.
+	forgotten    [maxNodes]atomic.Uint64
 	tasks        sync.WaitGroup
 	hasDestroyed bool
 	spareNodes   int
@@ -104,15 +84,19 @@ func mostlyShort(rng *rand.Rand, limit time.Duration) time.Duration {
 func (in *injector) injectRandomFault(seeds *rand.Rand) {
 	rng := rand.New(rand.NewPCG(seeds.Uint64(), 0))
 	var weighted []fault
-	for _, f := range faults {
-		if !f.destroysData || (!in.hasDestroyed && !in.noBookmark) {
+	choices := faults
+	if !in.hasDestroyed {
+		choices = slices.Concat(faults, diskFaults)
+	}
+	for _, f := range choices {
+		if !f.separatesData || !in.inDataDir {
 			weighted = append(weighted, slices.Repeat([]fault{f}, f.weight)...)
 		}
 	}
 	f := pick(rng, weighted...)
 	s := strike{injector: in, rng: rng, pause: mostlyShort(rng, 6*time.Second), nodes: rng.Perm(in.Len())}
 	in.notef("FAULT: %s, of the nodes %v, with a pause of %v", f.name, s.nodes, s.pause)
-	in.hasDestroyed = in.hasDestroyed || f.destroysData
+	in.hasDestroyed = in.hasDestroyed || slices.ContainsFunc(diskFaults, func(d fault) bool { return d.name == f.name })
 	f.inject(s)
 }
 
@@ -157,6 +141,10 @@ func (in *injector) revive(i int) {
 	if i < in.Len() {
 		in.kill(i)
 	}
+	if in.mayForkRaftLog(i) {
+		in.notef("%s stays down until the others have caught up with the Raft log", nodeID(i))
+		return
+	}
 	in.notef("%s starts", nodeID(i))
 	err := in.Start(i)
 	if err != nil {
@@ -164,14 +152,7 @@ func (in *injector) revive(i int) {
 		in.kill(i)
 	}
 	if errors.Is(err, clusterkit.ErrLeft) {
-		in.deleteDataDir(i)
-		in.databases[i].replace(contents{})
-	}
-}
-
-func (in *injector) deleteDataDir(i int) {
-	if err := os.RemoveAll(in.DataDir(i)); err != nil {
-		in.failf("%v", err)
+		in.loseDisk(i)
 	}
 }
 
@@ -193,9 +174,19 @@ func (s strike) restart(end func(...int), nodes []int) {
 	}
 }
 
-// restartWith restarts the first node with other contents in its database.
-func (s strike) restartWith(end func(...int), c contents) {
-	s.restart(func(nodes ...int) { end(nodes...); s.databases[nodes[0]].replace(c) }, s.nodes[:1])
+// restartInTurn ends all nodes together, damages the first, and starts each after its own pause. The pauses are long
+// enough for the early nodes to elect a leader, and to give up on the others.
+func (s strike) restartInTurn(end func(...int), damage func(node int)) {
+	for n, i := range s.nodes {
+		pause := pick(s.rng, 0, s.pause, mostlyShort(s.rng, 40*time.Second))
+		s.onNode(i, func() {
+			if end(i); n == 0 {
+				damage(i)
+			}
+			time.Sleep(pause)
+			s.revive(i)
+		})
+	}
 }
 
 func (s strike) breakDatabases(nodes []int) {

@@ -38,7 +38,7 @@ func TestRandomFaults(t *testing.T) {
 			rng := rand.New(rand.NewPCG(seed, 0))
 			run(t, settings{
 				nodes: pick(rng, 3, 3, 3, 3, 4, 5), partitions: 4,
-				isNew: rng.IntN(4) > 0, noBookmark: rng.IntN(8) == 0,
+				isNew: rng.IntN(4) > 0, inDataDir: rng.IntN(8) == 0,
 				applyTime:    pick[time.Duration](rng, 1, 5, 40) * time.Millisecond,
 				slowCopyTime: pick[time.Duration](rng, 10, 400, 3000) * time.Millisecond,
 				historyBytes: pick(rng, 0, 0, 64<<10), paddingBytes: pick(rng, 0, 0, 4000),
@@ -52,6 +52,7 @@ type history struct {
 	*world
 	rng      *rand.Rand // draws the faults
 	requests atomic.Int64
+	volumes  []volume
 }
 
 func (h *history) play() {
@@ -60,6 +61,7 @@ func (h *history) play() {
 		// Otherwise the next faults hit the repairs.
 		if awaitsRepairs := h.rng.IntN(2) == 0; !h.t.Failed() && (awaitsRepairs || round >= minRounds) {
 			h.checkConvergence()
+			h.readAfterFailedWrites()
 		}
 		if h.t.Failed() {
 			return
@@ -78,6 +80,8 @@ func (h *history) play() {
 // playRound injects several faults under load, and lets the cluster recover.
 func (h *history) playRound() {
 	in := &injector{world: h.world, spareNodes: h.Len() - 3}
+	h.volumes = append(h.volumes, in.takeSnapshot(h.rng))
+	in.volumes = h.volumes
 	for i := range h.databases {
 		in.dumps[i] = h.databases[i].dump()
 	}
@@ -103,6 +107,19 @@ func (h *history) playRound() {
 	}
 	defer time.AfterFunc(5*time.Second, func() { isSlow.Store(true) }).Stop()
 	in.endFaults()
+}
+
+// readAfterFailedWrites fails the test if a write that has failed keeps a sound cluster from reading its key.
+func (h *history) readAfterFailedWrites() {
+	for _, key := range h.ledger.keys() {
+		if p := h.primaryOf(key); p != nil && h.ledger.hasUnknown(key) && !h.t.Failed() {
+			ctx, cancel := context.WithTimeout(context.Background(), time.Second)
+			if err := p.read(ctx, key); err != nil {
+				h.failf("%s cannot be read after the faults: %v%s", key, err, h.ledger.describe(key))
+			}
+			cancel()
+		}
+	}
 }
 
 // latestKeys returns the keys that the clients have begun to use last. Every third is a list.

@@ -31,11 +31,13 @@ const (
 	repairDelay = 10 * time.Second
 )
 
+var initialMembers = []string{"node-0=10.0.0.1:8080", "node-1=10.0.0.2:8080", "node-2=10.0.0.3:8080"}
+
 // settings describes a cluster and its databases.
 type settings struct {
 	nodes, partitions int
-	isNew             bool // A cluster takes shortcuts in its first minute.
-	noBookmark        bool
+	isNew             bool          // A cluster takes shortcuts in its first minute.
+	inDataDir         bool          // The database has no bookmark, and shares the fate of DataDir.
 	applyTime         time.Duration // the average
 	slowCopyTime      time.Duration // of each copy after the cluster has formed
 	historyBytes      int
@@ -51,9 +53,12 @@ type world struct {
 	isFormed  atomic.Bool
 	databases [maxNodes]database
 	ledger    ledger
+	// mayBootstrap gives the nodes InitialMembers, so that they would form a new cluster. Otherwise they only join.
+	mayBootstrap atomic.Bool
 
 	mu       sync.Mutex
 	newest   *topology.Topology
+	applied  [maxNodes]uint64 // the newest version of the topology that each node has had
 	story    []string
 	failures int
 }
@@ -68,6 +73,9 @@ func run(t *testing.T, s settings, test func(*world)) {
 		}
 		w.Cluster = clustertest.NewCluster(t, s.nodes, w.open, func(i int, o *clusterkit.Options) {
 			o.Config.PartitionCount = s.partitions
+			if w.mayBootstrap.Load() {
+				o.JoinAddr, o.InitialMembers = "", initialMembers
+			}
 			if *withLogs {
 				o.Logger = slog.New(slog.NewTextHandler(logWriter{w, i}, nil))
 			}
@@ -85,14 +93,15 @@ func run(t *testing.T, s settings, test func(*world)) {
 func (w *world) open(node *clusterkit.ClusterKit) *process {
 	p := &process{database: &w.databases[indexOf(node.GetMyNodeID())], world: w, node: node}
 	var backend store.Backend = p
-	if w.noBookmark {
+	if w.inDataDir {
 		backend = struct {
 			store.Backend
 			store.Splitter
 		}{p, p}
 	}
+	options := store.Options{HistoryBytes: w.historyBytes, InDataDir: w.inDataDir}
 	var err error
-	if p.store, err = store.New(node, backend, store.Options{HistoryBytes: w.historyBytes}); err != nil {
+	if p.store, err = store.New(node, backend, options); err != nil {
 		w.t.Error(err)
 	}
 	return p
@@ -134,6 +143,13 @@ func (w *world) notef(format string, args ...any) {
 	w.noteLocked(fmt.Sprintf(format, args...))
 }
 
+// logf adds a line to the story if the flag -logs is set.
+func (w *world) logf(format string, args ...any) {
+	if *withLogs {
+		w.notef(format, args...)
+	}
+}
+
 func (w *world) noteLocked(text string) {
 	w.story = append(w.story, fmt.Sprintf("%8.3f %s", w.elapsed().Seconds(), text))
 }
@@ -171,8 +187,11 @@ func (w *world) topology() *topology.Topology {
 	}
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	for _, t := range known {
-		if t.Version <= w.newest.Version {
+	for node, t := range known {
+		if w.newest.ClusterID != "" && t.ClusterID != w.newest.ClusterID {
+			continue
+		}
+		if w.applied[node] = max(w.applied[node], t.Version); t.Version <= w.newest.Version {
 			continue
 		}
 		for i, p := range t.Partitions {
@@ -183,6 +202,16 @@ func (w *world) topology() *topology.Topology {
 		w.newest = t
 	}
 	return w.newest
+}
+
+// haveOthersApplied reports whether all members except one have had a version of the topology.
+func (w *world) haveOthersApplied(version uint64, except int) bool {
+	members := w.topology().Nodes
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	return !slices.ContainsFunc(members, func(n *topology.Node) bool {
+		return indexOf(n.ID) != except && w.applied[indexOf(n.ID)] < version
+	})
 }
 
 func describe(p *topology.Partition) string {
@@ -335,9 +364,19 @@ func (w *world) audit(keys []string) {
 	}
 }
 
-// check fails the test if the value of a key is wrong for a read that began at a tick of the ledger.
-func (w *world) check(reader, key, value string, began tick) {
-	if err := w.ledger.check(key, unpadded(value), began); err != nil {
+// check fails the test if a replica has a wrong value for a query that began at a tick of the ledger.
+func (w *world) check(replica, key, value string, began tick) {
+	w.report(replica, key, value, w.ledger.check(key, unpadded(value), began))
+}
+
+// checkRead is like check for a value that a client has got, which must then last.
+func (w *world) checkRead(reader, key, value string, began tick) {
+	w.logf("%s returns %q for %s", reader, unpadded(value), key)
+	w.report(reader, key, value, w.ledger.checkRead(key, unpadded(value), began))
+}
+
+func (w *world) report(reader, key, value string, err error) {
+	if err != nil {
 		w.failf("%s has found %q in %s: %v%s", reader, unpadded(value), key, err, w.ledger.describe(key))
 	}
 }

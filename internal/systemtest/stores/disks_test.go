@@ -1,0 +1,166 @@
+package stores
+
+import (
+	"math/rand/v2"
+	"os"
+	"path/filepath"
+	"reflect"
+	"slices"
+	"testing/synctest"
+	"time"
+
+	"github.com/skshohagmiah/clusterkit"
+	"github.com/skshohagmiah/clusterkit/internal/topology"
+)
+
+// diskFaults destroy data. A round has at most one, because a partition may have only two replicas in sync. So some
+// disk always has each write that was acknowledged or read, and the ledger needs to excuse no loss.
+//
+// The list lacks a dump that replaces a running database, which docs/guarantees.md excludes.
+var diskFaults = []fault{
+	{name: "drain one", weight: 1, inject: strike.drain},
+	{name: "report a loss of data", weight: 1, inject: func(s strike) {
+		s.callNode(s.nodes[0], (*clusterkit.ClusterKit).ReportDataLoss)
+	}},
+
+	{name: "empty a running database", weight: 2, separatesData: true, inject: func(s strike) {
+		s.emptyDatabase(s.nodes[0])
+	}},
+	{name: "empty a database", weight: 2, separatesData: true, inject: func(s strike) {
+		s.whileDown(s.emptyDatabase)
+	}},
+	{name: "kill all, and empty two databases", weight: 1, separatesData: true, inject: strike.emptyTwoDatabases},
+	{name: "restore a dump", weight: 3, separatesData: true, inject: func(s strike) {
+		s.whileDown(func(i int) { s.databases[i].replace(s.dumps[i]) })
+	}},
+	{name: "restore another's dump", weight: 1, separatesData: true, inject: func(s strike) {
+		dump := s.databases[s.nodes[1]].dump()
+		s.whileDown(func(i int) { s.databases[i].replace(dump) })
+	}},
+
+	{name: "delete a DataDir", weight: 2, separatesData: true, inject: func(s strike) { s.whileDown(s.deleteDataDir) }},
+	{name: "lose a disk", weight: 1, inject: func(s strike) { s.whileDown(s.loseDisk) }},
+	{name: "start all without their DataDirs", weight: 1, separatesData: true, inject: strike.startWithoutDataDirs},
+	{name: "restore an old volume", weight: 5, inject: strike.restoreVolume},
+}
+
+// volume is a snapshot of a node's DataDir and its database, from the same instant.
+type volume struct {
+	node     int
+	dir      string
+	database contents
+	at       time.Duration
+}
+
+// takeSnapshot copies the volume of a random node, which it sometimes stops for that.
+func (in *injector) takeSnapshot(rng *rand.Rand) volume {
+	i := rng.IntN(in.Len())
+	if rng.IntN(4) == 0 {
+		in.notef("%s stops for a snapshot", nodeID(i))
+		in.stop(i)
+		defer in.endFaults()
+	}
+	synctest.Wait() // Nothing else runs until this goroutine waits again, so the copy is atomic.
+	in.notef("a snapshot has the volume of %s", nodeID(i))
+	v := volume{node: i, dir: in.t.TempDir(), database: in.databases[i].dump(), at: in.elapsed()}
+	in.must(os.CopyFS(v.dir, os.DirFS(in.DataDir(i))))
+	return v
+}
+
+func (in *injector) must(err error) {
+	if err != nil {
+		in.failf("%v", err)
+	}
+}
+
+func (in *injector) emptyDatabase(i int) { in.databases[i].replace(contents{}) }
+func (in *injector) deleteDataDir(i int) { in.must(os.RemoveAll(in.DataDir(i))) }
+
+func (in *injector) loseDisk(i int) {
+	in.deleteDataDir(i)
+	in.emptyDatabase(i)
+}
+
+// whileDown damages the first node after a crash or a stop, of that node alone or of all.
+func (s strike) whileDown(damage func(node int)) {
+	verb, end := "kill", s.kill
+	if s.rng.IntN(3) == 0 {
+		verb, end = "stop", s.stop
+	}
+	if s.rng.IntN(2) == 0 {
+		s.notef("for that, %s all, and start them in turn", verb)
+		s.restartInTurn(end, damage)
+		return
+	}
+	s.notef("for that, %s %s", verb, nodeID(s.nodes[0]))
+	s.restart(func(nodes ...int) { end(nodes...); damage(nodes[0]) }, s.nodes[:1])
+}
+
+func (s strike) restoreVolume() {
+	v := pick(s.rng, s.volumes...)
+	n := slices.Index(s.nodes, v.node)
+	s.nodes[0], s.nodes[n] = s.nodes[n], s.nodes[0]
+	s.whileDown(func(i int) {
+		s.notef("%s gets its volume of %.3f", nodeID(i), v.at.Seconds())
+		s.forgotten[i].Store(s.topology().Version)
+		s.databases[i].replace(v.database)
+		s.deleteDataDir(i)
+		s.must(os.CopyFS(s.DataDir(i), os.DirFS(v.dir)))
+	})
+}
+
+// mayForkRaftLog reports whether a node with an old volume could form a majority with nodes that lag behind. That
+// majority would lack committed entries, which Raft cannot survive, and docs/guarantees.md excludes.
+func (in *injector) mayForkRaftLog(i int) bool {
+	return !in.haveOthersApplied(in.forgotten[i].Load(), i)
+}
+
+// emptyTwoDatabases spares the second database if the two have all in-sync replicas of a partition.
+func (s strike) emptyTwoDatabases() {
+	s.tasks.Wait()
+	s.kill(s.nodes...)
+	survives := func(r topology.Replica) bool {
+		return r.State == topology.ReplicaInSync && !slices.Contains(s.nodes[:2], indexOf(r.Node))
+	}
+	wouldBeLost := func(p *topology.Partition) bool { return !slices.ContainsFunc(p.Replicas, survives) }
+	if slices.ContainsFunc(s.topology().Partitions, wouldBeLost) {
+		s.notef("%s keeps its database, because a partition needs it", nodeID(s.nodes[1]))
+	} else {
+		s.emptyDatabase(s.nodes[1])
+	}
+	s.restartInTurn(s.kill, s.emptyDatabase)
+}
+
+// startWithoutDataDirs replaces all containers, and forgets to mount their volumes. The nodes must not form a new
+// cluster on their databases, and must leave those as they are until the directories return.
+func (s strike) startWithoutDataDirs() {
+	s.tasks.Wait()
+	nodes := s.rng.Perm(s.Len()) // One may have joined by now.
+	pick(s.rng, s.kill, s.stop)(nodes...)
+	unmounted := s.t.TempDir()
+	var before [maxNodes]contents
+	for _, i := range nodes {
+		before[i] = s.databases[i].dump()
+		s.must(os.MkdirAll(s.DataDir(i), 0o700))
+		s.must(os.Rename(s.DataDir(i), filepath.Join(unmounted, nodeID(i))))
+	}
+
+	s.mayBootstrap.Store(true)
+	err := s.Start(nodes...)
+	s.mayBootstrap.Store(false)
+	s.notef("without their DataDirs, the nodes start with the error %.300v", err)
+	time.Sleep(s.pause)
+	s.kill(nodes...)
+	if err == nil {
+		s.failf("a new cluster has formed on the databases of the old one")
+	}
+	for _, i := range nodes {
+		if before[i].bookmark != "" && !reflect.DeepEqual(s.databases[i].dump().rows, before[i].rows) {
+			s.failf("%s has changed the rows in its database, although it had no DataDir", nodeID(i))
+		}
+		s.deleteDataDir(i)
+		s.must(os.Rename(filepath.Join(unmounted, nodeID(i)), s.DataDir(i)))
+	}
+	s.notef("the DataDirs have returned")
+	s.restart(s.kill, nodes)
+}
