@@ -85,6 +85,10 @@ func (c *ClusterKit) OnSplit(f func(ctx context.Context, s Split) error) {
 // replica. Other pairs of numbers also work, if they increase in lexicographic order and are equal
 // on all replicas once a write is acknowledged.
 //
+// When a primary fails or becomes unfit, the in-sync follower with the highest position takes over. That waits
+// up to 3 s for a follower's answer, and needs cluster version 14. A store that replicates itself must bring the
+// other followers up to date, and must do so for its successor before it returns from RoleRevoked.
+//
 // When all in-sync replicas of a partition have stopped, as in a power failure, the running replica
 // with the highest position becomes the primary. A node that was restored from an old backup therefore
 // cannot roll the data back. Without this function, the first in-sync replica that returns wins.
@@ -95,9 +99,9 @@ func (c *ClusterKit) OnSplit(f func(ctx context.Context, s Split) error) {
 // A node calls the function for each of its replicas whose partition has no primary, or has elected
 // one while the node was down. With Options.StoreUsesWrite, it also does so while a partition refuses
 // writes, and for all its replicas during Start and Stop, which wait up to 2 s for that.
-// The function may block on disk reads. Register it before Start. A later registration replaces an
-// earlier one. If the function panics, the node logs that and calls it again. Like OnPartitionChange,
-// it excludes StorageNone.
+// The function may block on disk reads, and runs concurrently for different partitions. Register it before Start.
+// A later registration replaces an earlier one. If the function panics, the node logs that and calls it again.
+// Like OnPartitionChange, it excludes StorageNone.
 //
 // Start returns ErrInvalid if the program also has tables or locks, which report their own positions.
 func (c *ClusterKit) OnPosition(f func(partition int) (epoch, sequence uint64)) {

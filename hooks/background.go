@@ -25,7 +25,8 @@ const (
 	// lookInterval is the least time between two looks at the profile while a copy runs.
 	lookInterval = time.Second
 	// lookRestFactor keeps the looks below 5 % of one core. With 100,000 goroutines, each takes about 100 ms.
-	lookRestFactor = 20
+	// maxLookRest keeps a pause of the process during a look from delaying the next one for minutes.
+	lookRestFactor, maxLookRest = 20, 5 * time.Second
 	// longCopy is how long goroutines may run before Problems names one, and before the next copy stops waiting for
 	// those whose source is down. It covers a restart of the source. Behind a lost host, they could hang for hours.
 	longCopy = 30 * time.Second
@@ -80,7 +81,7 @@ func (d *Dispatcher) awaitLook(j *job) {
 func (d *Dispatcher) look(labels map[int]string) (rest time.Duration) {
 	began := time.Now()
 	copiers := findCopiers()
-	rest = lookRestFactor * time.Since(began)
+	rest = min(lookRestFactor*time.Since(began), maxLookRest)
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	for index, label := range labels {
