@@ -1,6 +1,7 @@
 package rebalance
 
 import (
+	"slices"
 	"time"
 
 	"github.com/skshohagmiah/clusterkit/internal/topology"
@@ -65,12 +66,21 @@ func recordFailedHandovers(before, next Memory, t *topology.Topology, now time.D
 }
 
 // keepsRole reports whether optional moves must leave the primary role of p where it is, because a handover of its
-// node has failed, or because that node is on trial in p.
+// node has failed, because that node is on trial in p, or because a failover may have passed over its followers.
 func (in *Input) keepsRole(p *topology.Partition) bool {
 	n := in.Topology.Node(p.Primary)
 	if n == nil || fsm.MustHandOver(in.Topology, p, n) {
 		return false
 	}
 	_, end := in.Memory.handoverWait(n)
-	return in.Now < end || n.Suspension.Tries(p.Index)
+	followersMayTrail := fsm.MayHavePartialCopies(n) && slices.ContainsFunc(in.Topology.Nodes, in.hasJustFailed)
+	return in.Now < end || n.Suspension.Tries(p.Index) || followersMayTrail
+}
+
+// hasJustFailed reports whether n has been down without a plan, or unfit, for less than catchUpTime.
+func (in *Input) hasJustFailed(n *topology.Node) bool {
+	if n.State == topology.NodeDown {
+		return !isPlannedStop(n) && in.age(downFact(n)) < catchUpTime
+	}
+	return n.Suspension.IsUnfit() && in.Memory.unfitTime(n, in.Now) < catchUpTime
 }

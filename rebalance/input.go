@@ -21,6 +21,9 @@ const (
 	// successorTimeout replaces positionTimeout in a failover, where an in-sync replica could serve immediately.
 	// It is shorter than the time for which Read and Write wait for a primary.
 	successorTimeout = 3 * time.Second
+	// catchUpTime is how long balancing moves no primary role with OnPosition after a failure. It would otherwise undo
+	// the failover immediately, and give roles to the followers that were behind.
+	catchUpTime = time.Minute
 	// splitTimeout replaces handoverTimeout while partitions are being split. It is short because a split
 	// blocks all writes.
 	splitTimeout = 150 * time.Millisecond

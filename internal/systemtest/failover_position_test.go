@@ -184,6 +184,38 @@ func TestFailoverPosition_PromotesTheFollowerThatIsAhead(t *testing.T) {
 	}
 }
 
+func TestFailoverPosition_BalancingLetsTheOthersCatchUp(t *testing.T) {
+	t.Parallel()
+	for name, fail := range map[string]func(*streamingCluster){
+		"kill": func(c *streamingCluster) { c.Kill(c.victim) },
+		"store down": func(c *streamingCluster) {
+			must(c.t, c.Node(c.victim).ReportImpairment(c.t.Context(), clusterkit.ImpairmentStoreDown))
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			bubble.Test(t, func(t *testing.T) {
+				c := newStreamingCluster(t, 3, 18, false)
+				rolesAfter := func(d time.Duration) (roles int) {
+					time.Sleep(d)
+					for _, p := range c.Node(c.ahead).Snapshot().Partitions {
+						if p.Primary == nodeID(c.ahead) {
+							roles++
+						}
+					}
+					return roles
+				}
+				fail(c)
+				if got := rolesAfter(55 * time.Second); got != 12 {
+					t.Errorf("the node that is ahead has %d roles, want its own 6 and those of the victim", got)
+				}
+				if got := rolesAfter(75 * time.Second); got != 9 {
+					t.Errorf("the node that was ahead has %d roles in the end, want half of the 18", got)
+				}
+			})
+		})
+	}
+}
+
 func TestFailoverPosition_WaitsALimitedTime(t *testing.T) {
 	t.Parallel()
 	var panicked atomic.Bool
