@@ -32,8 +32,9 @@ type backend struct {
 }
 
 var (
-	_ store.Bookmarker = (*backend)(nil)
-	_ store.Splitter   = (*backend)(nil)
+	_ store.Bookmarker   = (*backend)(nil)
+	_ store.EmptyChecker = (*backend)(nil)
+	_ store.Splitter     = (*backend)(nil)
 )
 
 func newBackend(nodeID, addr string) *backend {
@@ -118,6 +119,12 @@ func (b *backend) Bookmark(ctx context.Context) (string, error) {
 
 func (b *backend) SwapBookmark(ctx context.Context, old, next string) error {
 	return b.call(ctx, "swap", nil, old, next).Err()
+}
+
+// IsEmpty bypasses the script, which refuses a server that has no bookmark yet.
+func (b *backend) IsEmpty(ctx context.Context) (bool, error) {
+	partitions := b.client.Scan(ctx, 0, b.nodeID+":partition-*", 0).Iterator()
+	return !partitions.Next(ctx), partitions.Err()
 }
 
 // read returns the data of a key's last change, or "" if the key is absent.

@@ -100,6 +100,22 @@ func TestBackend_RefusesAServerThatHasLostData(t *testing.T) {
 	}
 }
 
+func TestBackend_TellsWhetherItIsEmptyWithoutABookmark(t *testing.T) {
+	ctx, f := t.Context(), newFixture(t)
+	wantEmpty := func(want bool) {
+		t.Helper()
+		if got, err := f.IsEmpty(ctx); got != want || err != nil {
+			t.Errorf("got %v and the error %v, want %v", got, err, want)
+		}
+	}
+	wantEmpty(true)
+	must(t, f.Apply(ctx, change("color", "=blue")))
+	must(t, f.server.Del(ctx, "node:state").Err())
+	wantEmpty(false)
+	must(t, f.server.FlushAll(ctx).Err())
+	wantEmpty(true)
+}
+
 func TestBackend_RefusesAServerThatEvicts(t *testing.T) {
 	f := newFixture(t)
 	must(t, f.server.ConfigSet(t.Context(), "maxmemory-policy", "allkeys-lru").Err())
