@@ -2,6 +2,7 @@ package store
 
 import (
 	"context"
+	"crypto/rand"
 	"errors"
 	"fmt"
 	"maps"
@@ -14,13 +15,14 @@ import (
 	"github.com/skshohagmiah/clusterkit/internal/attach"
 	"github.com/skshohagmiah/clusterkit/internal/outcome"
 	"github.com/skshohagmiah/clusterkit/internal/topology"
+	"github.com/skshohagmiah/clusterkit/internal/util/guard"
 	"github.com/skshohagmiah/clusterkit/internal/util/wakeup"
 )
 
 // Admitting a database
 //
 // A node overwrites and drops partitions as its cluster says, so it must know whose rows those are. If its DataDir
-// belongs to no cluster, it changes nothing in its database, not even the bookmark, until this table allows it:
+// belongs to no cluster, it changes no row and no existing bookmark until this table allows it:
 //
 //	the database has           bootstrap alone  bootstrap with others  join a cluster
 //	no bookmark and no rows    yes              yes                    yes
@@ -122,8 +124,11 @@ func (s *Store) checkDatabase(ctx context.Context, clusterID string, partitions 
 		return nil
 	}
 	err = s.within(ctx, searchTimeout, func(ctx context.Context) error {
-		isEmpty, err := isEmpty(ctx, s.backend, partitions)
-		if err == nil && !isEmpty {
+		empty, err := isEmpty(ctx, s.backend, partitions)
+		if err != nil && s.hasOwnBookmark() && found == (bookmark{}) && s.markUnclaimed(ctx) == nil {
+			empty, err = isEmpty(ctx, s.backend, partitions)
+		}
+		if err == nil && !empty {
 			return errUnknownRows
 		}
 		return err
@@ -133,6 +138,16 @@ func (s *Store) checkDatabase(ctx context.Context, clusterID string, partitions 
 			"repair that method, or implement store.EmptyChecker", err))
 	}
 	return err
+}
+
+// markUnclaimed gives a database without a bookmark one that names no cluster. A backend may refuse every other call
+// until it has one, so that it notices an emptied database.
+func (s *Store) markUnclaimed(ctx context.Context) error {
+	return s.bookmarks.whileWriting(ctx, func() error {
+		return guard.Isolate(func() error {
+			return s.bookmarks.backend.SwapBookmark(ctx, "", bookmark{ID: rand.Text()}.String())
+		})
+	})
 }
 
 // readBookmark returns the zero value if the backend has no bookmark.

@@ -187,6 +187,37 @@ func TestAdmit_NewClusterWaitsForALateOrSlowMember(t *testing.T) {
 	})
 }
 
+// The backend follows the advice of store.Bookmarker for all its methods.
+func TestAdmit_BackendMayRefuseToSaveWithoutABookmark(t *testing.T) {
+	for _, hasRows := range []bool{false, true} {
+		t.Run(fmt.Sprint("rows=", hasRows), func(t *testing.T) {
+			runUnformed(t, byList, func(t *testing.T, l *lab) {
+				for i := range l.databases {
+					d := &l.databases[i]
+					d.setInterceptor(func(_ context.Context, method string, _ int, _ []store.Change) error {
+						if !strings.HasSuffix(method, "Bookmark") && d.dump().bookmark == "" {
+							return errBroken
+						}
+						return nil
+					})
+				}
+				if !hasRows {
+					l.wantAllRows(0, 1, 2)
+					return
+				}
+				l.giveRows(1)
+				rows := l.databases[1].dump().rows
+				if err := l.Start(0, 1, 2); !errors.Is(err, clusterkit.ErrRefused) {
+					t.Errorf("got %v, want ErrRefused", err)
+				}
+				if got := l.databases[1].dump().rows; !reflect.DeepEqual(got, rows) {
+					t.Errorf("the rows have changed to %v", got)
+				}
+			})
+		})
+	}
+}
+
 func TestAdmit_FirstNodeImportsItsRowsEvenIfOthersStartWithIt(t *testing.T) {
 	runUnformed(t, byBootstrap, func(t *testing.T, l *lab) {
 		l.giveRows(0)

@@ -115,7 +115,11 @@ func (s *Store) takeDatabase(clusterID string) error {
 	}
 	s.bookmarks.owner = clusterID
 	err := s.within(s.lifetime, 2*probeTimeout, func(ctx context.Context) error {
-		state, err := s.bookmarks.open(ctx, s.ownership.StoreGeneration())
+		var state savedState
+		err := s.bookmarks.whileWriting(ctx, func() (err error) {
+			state, err = s.bookmarks.open(ctx, s.ownership.StoreGeneration())
+			return err
+		})
 		if err != nil {
 			return err
 		}
