@@ -31,6 +31,15 @@ var guarantees = map[string][]string{
 		"TestRepair_BringsAFailedWriteToAllReplicas", "TestRepair_WaitsUntilThePartitionCanSpareTheFollower",
 		"TestRandomFaults",
 	},
+	"What a store's `Read` returns survives a failover": {
+		"TestRead_OfAFailedWriteFailsOnlyDuringTheFault", "TestUpdate_RefusesOnlyBecauseOfWhatAFailoverKeeps",
+		"TestRead_AfterAFailoverReplicatesWhatTheOtherFollowerLacks", "TestRandomFaults",
+	},
+	"A store overwrites no database of another cluster": {
+		"TestAdmit_NewClusterRefusesTheDatabasesOfAnotherUntilTheDirectoriesReturn",
+		"TestAdmit_MemberLeavesTheDatabaseOfAnotherClusterAlone",
+		"TestAdmit_JoiningNodeKeepsRowsThatItsClusterHasNotWritten",
+	},
 	"A restore to a moment has no later write": {
 		"TestArchive_RestoresRandomMomentsThroughEvents", "TestArchive_RefusesADamagedOrMissingFileBeforeAnyChange",
 	},
