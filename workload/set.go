@@ -29,7 +29,7 @@ type set struct {
 	host     attach.WorkloadHost
 	holds    *hold.Set
 	router   *route.Router
-	forwards failures.Forwards // the results of the requests that router forwards
+	forwards route.Forwards // the results of the requests that router forwards
 
 	mu       sync.Mutex
 	declared []topology.Workload // only grows
@@ -156,7 +156,7 @@ func (s *set) Problems(t *topology.Topology, disconnected []string) (jobs, forwa
 			jobs = append(jobs, problem)
 		}
 	}
-	isExplained := func(path failures.Path) bool {
+	isExplained := func(path route.Path) bool {
 		hasEnded := !t.Active(path.Peer) || t.Node(path.Peer).Incarnation != path.Incarnation
 		return hasEnded || slices.Contains(disconnected, path.Peer)
 	}

@@ -24,7 +24,7 @@ type Run struct {
 	// problem, unless a prompt call shows a recovery.
 	IsCopy bool
 
-	streak    streak
+	streak    Streak
 	callStart time.Time        // zero between calls
 	lasted    [2]time.Duration // of the last two failed calls
 }
@@ -35,9 +35,9 @@ func (r *Run) Begin(now time.Time) { r.callStart = now }
 // Fail records that the current call has failed.
 func (r *Run) Fail(now time.Time, errorText string) {
 	if r.hasRecovered(now) {
-		r.streak = streak{}
+		r.streak = Streak{}
 	}
-	r.streak.add(now, errorText)
+	r.streak.Add(now, errorText)
 	r.lasted = [2]time.Duration{now.Sub(r.callStart), r.lasted[0]}
 	r.callStart = time.Time{}
 }
@@ -45,7 +45,7 @@ func (r *Run) Fail(now time.Time, errorText string) {
 // IsFailing reports whether the failures are a problem.
 func (r *Run) IsFailing(now time.Time) bool {
 	isOverdue := r.IsCopy && now.Sub(r.streak.first) >= minSpan+minRecovery
-	return (r.streak.isProblem() || isOverdue) && !r.hasRecovered(now)
+	return (r.streak.IsProblem() || isOverdue) && !r.hasRecovered(now)
 }
 
 func (r *Run) hasRecovered(now time.Time) bool {
@@ -64,10 +64,10 @@ func JobProblem(
 			continue
 		}
 		if problem.Partitions == 0 {
-			problem.Partition, problem.Error = partition, run.streak.printableError()
+			problem.Partition, problem.Error = partition, run.streak.LastError()
 		}
 		problem.Partitions++
-		problem.Failures += run.streak.count
+		problem.Failures += run.streak.Count
 	}
 	return problem, problem.Partitions > 0
 }

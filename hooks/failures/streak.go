@@ -5,7 +5,7 @@
 // second of a failover, and then works again. No operator needs to know. But if its database is down and it still fails
 // 2 s after the first time, the node commits a [topology.ServiceProblem], so that every node shows it.
 //
-// A streak is a problem once it has three failures and has lasted two seconds. [Run] and [Forwards] say what ends one.
+// A streak is a problem once it has three failures and has lasted two seconds. What ends one is up to its user, such as [Run].
 // Callers pass the time, so the rules are deterministic.
 package failures
 
@@ -26,26 +26,29 @@ const (
 	refreshInterval = time.Minute
 )
 
-// streak is a series of failures without a recovery in between. The zero value has none.
-type streak struct {
-	count       uint64
-	first, last time.Time
+// Streak is a series of failures without a recovery in between. The zero value has none.
+type Streak struct {
+	// Count is the number of failures, and Last the time of the latest.
+	Count       uint64
+	first, Last time.Time
 	// lastError is text, because the Error method of an application's error may block or panic.
 	lastError string
 }
 
-func (s *streak) add(now time.Time, errorText string) {
-	if s.count == 0 {
+// Add records a failure.
+func (s *Streak) Add(now time.Time, errorText string) {
+	if s.Count == 0 {
 		s.first = now
 	}
-	s.count++
-	s.last, s.lastError = now, errorText
+	s.Count++
+	s.Last, s.lastError = now, errorText
 }
 
-func (s *streak) isProblem() bool { return s.count >= minFailures && s.last.Sub(s.first) >= minSpan }
+// IsProblem reports whether the streak has enough failures, and has lasted long enough.
+func (s *Streak) IsProblem() bool { return s.Count >= minFailures && s.Last.Sub(s.first) >= minSpan }
 
-// printableError returns the last error in the form of ServiceProblem.Error.
-func (s *streak) printableError() string { return PrintableError(s.lastError) }
+// LastError returns the last error in the form of ServiceProblem.Error.
+func (s *Streak) LastError() string { return PrintableError(s.lastError) }
 
 // PrintableError returns the beginning of an error's text in the form of ServiceProblem.Error.
 func PrintableError(errorText string) string {

@@ -11,7 +11,6 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/skshohagmiah/clusterkit/hooks/failures"
 	"github.com/skshohagmiah/clusterkit/hooks/inflight"
 	"github.com/skshohagmiah/clusterkit/internal/topology"
 )
@@ -109,7 +108,7 @@ func (t *transports) passStopOn(relay context.Context, id string) {
 
 // recordForward records whether the primary has responded. It ignores the failures that the client has caused.
 func (rt *Route) recordForward(e *exchange, primary *topology.Node, err error) {
-	forwards, path := rt.router.config.Forwards, failures.PathTo(rt.workload.Name, primary)
+	forwards, path := rt.router.config.Forwards, pathTo(rt.workload.Name, primary)
 	if err == nil {
 		forwards.Succeed(path)
 	} else if e.request.Context().Err() == nil && e.body.err.Load() == nil {

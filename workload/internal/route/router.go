@@ -12,7 +12,6 @@ import (
 	"sync"
 	"sync/atomic"
 
-	"github.com/skshohagmiah/clusterkit/hooks/failures"
 	"github.com/skshohagmiah/clusterkit/hooks/ownership"
 	"github.com/skshohagmiah/clusterkit/internal/attach"
 	"github.com/skshohagmiah/clusterkit/internal/auth/access"
@@ -32,7 +31,7 @@ type Config struct {
 	// Holds admits the requests that this node serves itself.
 	Holds *hold.Set
 	// Forwards records the results of forwarded requests, for the health of the cluster.
-	Forwards *failures.Forwards
+	Forwards *Forwards
 }
 
 // Router holds the routes of one node. It is safe for concurrent use.

@@ -1,4 +1,4 @@
-package failures
+package route
 
 import (
 	"cmp"
@@ -7,6 +7,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/skshohagmiah/clusterkit/hooks/failures"
 	"github.com/skshohagmiah/clusterkit/internal/topology"
 )
 
@@ -24,8 +25,8 @@ type Path struct {
 	Incarnation uint64
 }
 
-// PathTo returns the path of a route to a node's current process.
-func PathTo(route string, peer *topology.Node) Path {
+// pathTo returns the path of a route to a node's current process.
+func pathTo(route string, peer *topology.Node) Path {
 	return Path{Route: route, Peer: peer.ID, Incarnation: peer.Incarnation}
 }
 
@@ -39,7 +40,7 @@ type Forwards struct {
 }
 
 type forwardStreak struct {
-	streak
+	failures.Streak
 	successes uint64 // since the first failure
 }
 
@@ -52,7 +53,7 @@ func (f *Forwards) Succeed(path Path) {
 	defer f.mu.Unlock()
 	if s := f.streaks[path]; s != nil {
 		s.successes++
-		if s.successes >= s.count*successesPerFailure {
+		if s.successes >= s.Count*successesPerFailure {
 			delete(f.streaks, path)
 		}
 	}
@@ -65,10 +66,10 @@ func (f *Forwards) Fail(now time.Time, path Path, errorText string) {
 	if f.streaks == nil {
 		f.streaks = make(map[Path]*forwardStreak)
 	}
-	if s := f.streaks[path]; s == nil || now.Sub(s.last) >= quietPeriod {
+	if s := f.streaks[path]; s == nil || now.Sub(s.Last) >= quietPeriod {
 		f.streaks[path] = new(forwardStreak)
 	}
-	f.streaks[path].add(now, errorText)
+	f.streaks[path].Add(now, errorText)
 	f.hasStreaks.Store(true)
 }
 
@@ -79,13 +80,13 @@ func (f *Forwards) Problems(now time.Time, nodeID string, isExplained func(Path)
 	defer f.mu.Unlock()
 	var problems []topology.ServiceProblem
 	for path, s := range f.streaks {
-		if now.Sub(s.last) >= quietPeriod || isExplained(path) {
+		if now.Sub(s.Last) >= quietPeriod || isExplained(path) {
 			delete(f.streaks, path)
-		} else if s.isProblem() {
+		} else if s.IsProblem() {
 			problems = append(problems, topology.ServiceProblem{
 				Kind: topology.ProblemForwardsFailing, Node: nodeID, Peer: path.Peer,
 				Workload: topology.Workload{Kind: topology.WorkloadRoute, Name: path.Route},
-				Failures: s.count, Error: s.printableError(),
+				Failures: s.Count, Error: s.LastError(),
 			})
 		}
 	}
