@@ -446,8 +446,8 @@ var mutations = []mutation{
 	},
 	{
 		defect:  "an old volume passes for a crashed one, although a running node knows better",
-		edits:   []edit{{"store/witness.go", "isOld.Store(true)", ""}},
-		test:    "store.TestReturn_AnOldVolumeNeverWinsAgainstARunningNode",
+		edits:   []edit{{"store/inquiry.go", "e.isOld = e.isOld || answer.isAheadOf(doubted)", ""}},
+		test:    "store.TestOldVolume_LosesIfItIsTheLastInSync",
 		symptom: "(" + unequalReplicas + "|" + wrongValue + ")",
 	},
 	{
@@ -535,7 +535,7 @@ var mutations = []mutation{
 func TestMutations(t *testing.T) {
 	// A cell chooses its victims from the placement and the Raft leader, which differ between runs.
 	const runs = "-count=5"
-	for _, m := range slices.Concat(mutations, raftMutations) {
+	for _, m := range slices.Concat(mutations, raftMutations, storeMutations) {
 		t.Run(m.defect, func(t *testing.T) {
 			overlay := writeOverlay(t, m.edits)
 			if !*mutateFlag {
