@@ -1,6 +1,7 @@
 package stores
 
 import (
+	"context"
 	"math/rand/v2"
 	"os"
 	"path/filepath"
@@ -113,6 +114,29 @@ func (s strike) restoreVolume() {
 // majority would lack committed entries, which Raft cannot survive, and docs/guarantees.md excludes.
 func (in *injector) mayForkRaftLog(i int) bool {
 	return !in.haveOthersApplied(in.forgotten[i].Load(), i)
+}
+
+// promoteAfterOldVolume acts as the operator of a partition whose last in-sync replica has got an old volume, so that
+// nothing proves another replica complete. It promotes only one that is, so the ledger still excuses no loss.
+func (in *injector) promoteAfterOldVolume() {
+	hasOldVolume := func(r topology.Replica) bool { return in.forgotten[indexOf(r.Node)].Load() != 0 }
+	for _, p := range in.topology().Partitions {
+		if p.InSync() > 0 || !slices.ContainsFunc(p.Replicas, hasOldVolume) {
+			continue
+		}
+		n := slices.IndexFunc(p.Replicas, func(r topology.Replica) bool {
+			return !hasOldVolume(r) && in.isComplete(indexOf(r.Node), p.Index)
+		})
+		if n < 0 {
+			in.failf("no replica of %s has all of its data", p.ID)
+			continue
+		}
+		in.notef("an operator promotes %s in %s", p.Replicas[n].Node, p.ID)
+		in.promotions.Add(1)
+		in.operate(func(ctx context.Context, a clusterkit.Admin) error {
+			return a.PromoteReplica(ctx, p.Replicas[n].Node, p.ID)
+		})
+	}
 }
 
 // emptyTwoDatabases spares the second database if the two have all in-sync replicas of a partition.

@@ -7,7 +7,8 @@
 //   - No read and no in-sync replica lacks an acknowledged write, or has a refused one.
 //   - None has a value that is older than one that a client has read.
 //   - Nodes that have all lost their directories form no new cluster, and serve again when the directories return.
-//   - After the faults, the cluster recovers without an operator, and no node remains suspended.
+//   - After the faults, the cluster recovers without an operator, and no node remains suspended. Only an old volume on
+//     the last in-sync replica may need a promotion, and another replica must then still have all the data.
 //   - All replicas of a partition then become equal, also in the keys whose writes have failed. Those can be read.
 //   - No node keeps rows of a partition that it no longer holds.
 //   - The calls of Apply, Load and Drop for one partition never overlap.

@@ -236,7 +236,8 @@ func (s strike) split() {
 	}
 }
 
-// endFaults ends the faults, and waits until the cluster has recovered. It only starts nodes and cancels drains.
+// endFaults ends the faults, and waits until the cluster has recovered. It only starts nodes and cancels drains, with
+// the exception of promoteAfterOldVolume.
 func (in *injector) endFaults() {
 	const timeout = 6 * time.Minute
 	in.notef("the network heals, and no more faults follow")
@@ -247,6 +248,9 @@ func (in *injector) endFaults() {
 			in.onNode(i, func() { in.revive(i) })
 		}
 		in.uncordon()
+		if time.Since(began) > time.Minute {
+			in.promoteAfterOldVolume()
+		}
 		in.tasks.Wait()
 		if _, ok := in.awaitCalm(time.Second, 10*time.Second); ok {
 			in.notef("the cluster has recovered")

@@ -70,8 +70,8 @@ func (h *history) play() {
 	h.awaitEndOfSuspensions()
 
 	succeeded, failed := h.ledger.count(acknowledged), h.ledger.count(unknown)
-	h.t.Logf("%v, %d acknowledged writes, %d with an unknown outcome, %d copies",
-		h.elapsed().Round(time.Second), succeeded, failed, h.takeCopies())
+	h.t.Logf("%v, %d acknowledged writes, %d with an unknown outcome, %d copies, %d promotions",
+		h.elapsed().Round(time.Second), succeeded, failed, h.takeCopies(), h.promotions.Load())
 	if succeeded == 0 || failed == 0 {
 		h.failf("the history shows nothing, because it needs both writes that succeed and writes that fail")
 	}

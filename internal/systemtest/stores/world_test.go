@@ -55,6 +55,7 @@ type world struct {
 	ledger    ledger
 	// mayBootstrap gives the nodes InitialMembers, so that they would form a new cluster. Otherwise they only join.
 	mayBootstrap atomic.Bool
+	promotions   atomic.Int64 // by an operator
 
 	mu       sync.Mutex
 	newest   *topology.Topology
@@ -315,7 +316,8 @@ func (w *world) checkConvergence() (inSyncSince time.Time) {
 			rows := w.databases[i].dump().rows[p.Index]
 			if p.Replica(nodeID(i)) != nil {
 				w.compare(p, i, rows, primary)
-			} else if len(rows) > 0 {
+			} else if len(rows) > 0 && (p.Losses == 0 || w.promotions.Load() == 0) {
+				// After a promotion, a node keeps its leftovers, because they may be the only copy.
 				w.failf("%s keeps %d rows of %s, which it no longer holds", nodeID(i), len(rows), p.ID)
 			}
 		}
@@ -362,6 +364,15 @@ func (w *world) audit(keys []string) {
 			}
 		}
 	}
+}
+
+// isComplete reports whether a node's database has all that was acknowledged or read in a partition.
+func (w *world) isComplete(node, partition int) bool {
+	return !slices.ContainsFunc(w.ledger.keys(), func(key string) bool {
+		index, ok := w.partitionOf(key)
+		value, _ := w.databases[node].get(partition, key)
+		return ok && index == partition && w.ledger.check(key, unpadded(value), w.ledger.now()) != nil
+	})
 }
 
 // check fails the test if a replica has a wrong value for a query that began at a tick of the ledger.
