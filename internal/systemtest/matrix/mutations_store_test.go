@@ -170,12 +170,12 @@ var storeMutations = []mutation{
 		test:   "raftstore/fsm.TestScripts", symptom: anyFailure,
 	},
 	{
-		defect: "a failover compares positions beside nodes of an older release",
+		defect: "a failover compares positions although a node has an older release",
 		edits:  []edit{{"raftstore/fsm/failover.go", "d.next.ClusterVersion < comparingVersion || ", ""}},
 		test:   "raftstore/fsm.TestScripts", symptom: anyFailure,
 	},
 
-	// A build that cannot copy harms nobody.
+	// A build that cannot copy harms no sound node.
 	{
 		defect: "a node that cannot copy keeps its share, so healing overloads another",
 		edits: []edit{{
