@@ -1,6 +1,7 @@
 package clustertest
 
 import (
+	"bufio"
 	"context"
 	"encoding/json"
 	"errors"
@@ -86,9 +87,10 @@ func (b *remoteBackend) transact(ctx context.Context, changes []store.Change) er
 
 func (b *remoteBackend) serve(ctx context.Context, conn net.Conn) {
 	defer conn.Close()
-	for requests := json.NewDecoder(conn); ; {
+	// A json.Decoder may leave the newline unread, and the client would then block in its write to the pipe.
+	for requests := bufio.NewReader(conn); ; {
 		var request remoteRequest
-		if requests.Decode(&request) != nil {
+		if line, err := requests.ReadBytes('\n'); err != nil || json.Unmarshal(line, &request) != nil {
 			return
 		}
 		b.serverMu.Lock()
