@@ -5,7 +5,7 @@ var storeMutations = []mutation{
 	// A node leaves alone the data that it does not know.
 	{
 		defect: "a new cluster takes the databases of another",
-		edits:  []edit{{"store/admit.go", "case found.isForeignTo(clusterID):", "case false:"}},
+		edits:  []edit{{"store/bookmark.go", "b.Cluster != clusterTag(clusterID)", "false"}},
 		test:   "store.TestAdmit_NewClusterRefusesTheDatabasesOfAnotherUntilTheDirectoriesReturn", symptom: anyFailure,
 	},
 	{
@@ -173,6 +173,16 @@ var storeMutations = []mutation{
 		defect: "a failover compares positions although a node has an older release",
 		edits:  []edit{{"raftstore/fsm/failover.go", "d.next.ClusterVersion < comparingVersion || ", ""}},
 		test:   "raftstore/fsm.TestScripts", symptom: anyFailure,
+	},
+	{
+		defect: "balancing gives roles to the follower that was behind",
+		edits:  []edit{{"rebalance/failed_handovers.go", "fsm.MayHavePartialCopies(n) && ", "false && "}},
+		test:   "internal/systemtest.TestFailoverPosition_BalancingLetsTheOthersCatchUp", symptom: anyFailure,
+	},
+	{
+		defect: "an unfit primary hands over without comparing positions",
+		edits:  []edit{{"raftstore/fsm/apply_move.go", "d.awaitsSuccessors(p, move.From)", "false"}},
+		test:   "internal/systemtest.TestFailoverPosition_PromotesTheFollowerThatIsAhead", symptom: anyFailure,
 	},
 
 	// A build that cannot copy harms no sound node.
