@@ -1,13 +1,15 @@
 package store
 
 import (
+	"bytes"
 	"context"
 	"crypto/sha256"
 	"errors"
 	"fmt"
 	"hash"
 	"slices"
-	"sync"
+
+	"golang.org/x/sync/errgroup"
 
 	"github.com/skshohagmiah/clusterkit/internal/util/guard"
 )
@@ -17,14 +19,15 @@ import (
 // Only the backend can read the output of Save, and an empty partition may have a header. But a key is in only one
 // partition, so if all outputs are the same, none has a row.
 //
-// Suppose instead that the header has the partition's number, or the time. The store then also saves the partition after
-// the last one, which has no key. A row would add more to that output than other digits, and would make it longer.
+// Suppose instead that they differ a little, because the header has the partition's number or the time. The store then
+// saves them again, between the two partitions after the last one. Those have no keys, so they show what a header is,
+// and what varies in it; see headerSamples.
 
 const (
 	// maxEmptyBytes ends the search early in a large database.
 	maxEmptyBytes = 16 << 20
-	// minPageBytes is the least that a format with fixed pages writes, such as tar. A row may not make that longer.
-	minPageBytes = 512
+	// maxHeaderBytes limits a header that varies, and maxHeaderSpread the difference between the lengths of two.
+	maxHeaderBytes, maxHeaderSpread = 64 << 10, 64
 	// parallelSaves is how many partitions the search saves at a time.
 	parallelSaves = 16
 )
@@ -32,8 +35,11 @@ const (
 var errNotEmpty = errors.New("the partition is not empty")
 
 // EmptyChecker is a [Backend] that says whether it has any data. A node asks before it first joins a cluster, which
-// would overwrite those rows. Without this method it compares what Save writes for each partition, and for the one after
-// the last. That suits a format with any header of less than 512 bytes, or a longer one in which only digits vary.
+// would overwrite those rows.
+//
+// Without this method, the node compares what Save writes for each partition, and perhaps for the two after the last
+// one. That allows for a header with the partition's number or the time. Add the method if the node refuses an empty
+// database, or if the output of Save only refers to data that is elsewhere.
 type EmptyChecker interface {
 	// IsEmpty reports whether no partition has data. The bookmark does not count.
 	IsEmpty(ctx context.Context) (bool, error)
@@ -41,88 +47,99 @@ type EmptyChecker interface {
 
 // isEmpty reports whether a backend has no rows. It changes nothing.
 func isEmpty(ctx context.Context, backend Backend, partitions int) (empty bool, err error) {
-	if checker, ok := backend.(EmptyChecker); ok {
-		err := guard.Isolate(func() (err error) {
-			empty, err = checker.IsEmpty(ctx)
-			return err
-		})
-		if err != nil {
-			return false, fmt.Errorf("store method IsEmpty: %w", err)
+	checker, ok := backend.(EmptyChecker)
+	if !ok {
+		if empty, err = savesNoRows(ctx, backend, partitions); errors.Is(err, errNotEmpty) {
+			return false, nil
 		}
-		return empty, nil
+		return empty, err
 	}
+	err = guard.Isolate(func() (err error) {
+		empty, err = checker.IsEmpty(ctx)
+		return err
+	})
+	if err != nil {
+		return false, fmt.Errorf("store method IsEmpty: %w", err)
+	}
+	return empty, nil
+}
 
-	outputs, err := summarizeAll(ctx, backend, partitions)
-	if errors.Is(err, errNotEmpty) {
-		return false, nil
-	} else if err != nil {
+// savesNoRows is isEmpty for a backend that has only Save. It returns errNotEmpty for a large output.
+func savesNoRows(ctx context.Context, backend Backend, partitions int) (bool, error) {
+	outputs, err := saveAll(ctx, backend, partitions)
+	if err != nil {
 		return false, err
 	}
-	hasNoHeader := slices.ContainsFunc(outputs, func(s summary) bool { return s.size == 0 })
-	if areAllSame := len(slices.Compact(slices.Clone(outputs))) == 1; hasNoHeader || (areAllSame && partitions > 1) {
-		return areAllSame, nil
+	bySize := func(a, b *output) int { return a.size - b.size }
+	smallest, largest := slices.MinFunc(outputs, bySize).size, slices.MaxFunc(outputs, bySize).size
+	differs := func(o *output) bool { return !bytes.Equal(o.digest.Sum(nil), outputs[0].digest.Sum(nil)) }
+	switch {
+	case largest == 0, partitions > 1 && !slices.ContainsFunc(outputs, differs):
+		return true, nil
+	case smallest == 0, largest > maxHeaderBytes, largest-smallest > maxHeaderSpread:
+		return false, nil
 	}
-	// A backend may refuse that partition. Its outputs differ, so they count as rows.
-	empties, err := summarize(ctx, backend, partitions)
-	return err == nil && !slices.ContainsFunc(outputs, empties.lacksRowsOf), ctx.Err()
+
+	first, firstErr := save(ctx, backend, partitions)
+	if outputs, err = saveAll(ctx, backend, partitions); err != nil {
+		return false, err
+	}
+	last, lastErr := save(ctx, backend, partitions+1)
+	isHeader := func(index int) bool { // for a backend that refuses a partition which does not exist
+		return partitions > 1 && differsOnlyInIndex(outputs[0].start, outputs[index].start, index)
+	}
+	if firstErr == nil && lastErr == nil {
+		samples := headerSamples{first.start, last.start}
+		outputs = append(outputs, first)
+		isHeader = func(index int) bool { return samples.match(outputs[index].start, outputs[index+1].start) }
+	}
+	for index := range partitions {
+		if !isHeader(index) {
+			return false, ctx.Err()
+		}
+	}
+	return true, nil
 }
 
-// summary describes the output of Save.
-type summary struct {
-	size                  int
-	digest, withoutDigits [sha256.Size]byte
-}
-
-// lacksRowsOf reports whether an output has more than s, which is that of an empty partition with a higher number.
-func (s summary) lacksRowsOf(other summary) bool {
-	hasSameText := other.withoutDigits == s.withoutDigits
-	fitsInHeader := other.size <= s.size && s.size < minPageBytes
-	return !hasSameText && !fitsInHeader
-}
-
-// summarizeAll saves every partition. It stops at the first error.
-func summarizeAll(ctx context.Context, backend Backend, partitions int) ([]summary, error) {
-	ctx, cancel := context.WithCancelCause(ctx)
-	defer cancel(nil)
-	outputs := make([]summary, partitions)
-	var saves sync.WaitGroup
-	for first := range parallelSaves {
-		saves.Go(func() {
-			for index := first; index < partitions && ctx.Err() == nil; index += parallelSaves {
-				var err error
-				if outputs[index], err = summarize(ctx, backend, index); err != nil {
-					cancel(err)
-				}
+// saveAll saves every partition. It stops at the first error.
+func saveAll(ctx context.Context, backend Backend, partitions int) ([]*output, error) {
+	outputs := make([]*output, partitions)
+	saves, ctx := errgroup.WithContext(ctx)
+	saves.SetLimit(parallelSaves)
+	for index := range outputs {
+		saves.Go(func() (err error) {
+			if err = ctx.Err(); err == nil {
+				outputs[index], err = save(ctx, backend, index)
 			}
+			return err
 		})
 	}
-	saves.Wait()
-	return outputs, context.Cause(ctx)
+	return outputs, saves.Wait()
 }
 
-// summarize saves one partition. It returns errNotEmpty for more than maxEmptyBytes.
-func summarize(ctx context.Context, backend Backend, index int) (summary, error) {
-	w := &summaryWriter{digest: sha256.New(), withoutDigits: sha256.New()}
-	err := guard.Isolate(func() error { return backend.Save(ctx, index, w) })
-	if w.size > maxEmptyBytes {
-		return summary{}, errNotEmpty
+// save saves one partition. It returns errNotEmpty for more than maxEmptyBytes.
+func save(ctx context.Context, backend Backend, index int) (*output, error) {
+	o := &output{digest: sha256.New()}
+	err := guard.Isolate(func() error { return backend.Save(ctx, index, o) })
+	if o.size > maxEmptyBytes {
+		return nil, errNotEmpty
 	} else if err != nil {
-		return summary{}, fmt.Errorf("store method Save: %w", err)
+		return nil, fmt.Errorf("store method Save: %w", err)
 	}
-	return summary{w.size, [sha256.Size]byte(w.digest.Sum(nil)), [sha256.Size]byte(w.withoutDigits.Sum(nil))}, nil
+	return o, nil
 }
 
-// summaryWriter computes the fields of a summary.
-type summaryWriter struct {
-	size                  int
-	digest, withoutDigits hash.Hash
+// output describes what Save has written.
+type output struct {
+	size   int
+	digest hash.Hash
+	start  []byte // the first maxHeaderBytes
 }
 
-func (w *summaryWriter) Write(b []byte) (int, error) {
-	if w.size += len(b); w.size > maxEmptyBytes {
+func (o *output) Write(b []byte) (int, error) {
+	if o.size += len(b); o.size > maxEmptyBytes {
 		return 0, errNotEmpty
 	}
-	isDigit := func(c byte) bool { return ('0' <= c && c <= '9') || c == '.' } // A whole second has no point.
-	_, _ = w.withoutDigits.Write(slices.DeleteFunc(slices.Clone(b), isDigit))  // A hash never fails.
-	return w.digest.Write(b)
+	o.start = append(o.start, b[:min(len(b), maxHeaderBytes-len(o.start))]...)
+	return o.digest.Write(b)
 }

@@ -2,6 +2,7 @@ package store
 
 import (
 	"archive/tar"
+	"bytes"
 	"compress/gzip"
 	"context"
 	"crypto/rand"
@@ -69,11 +70,21 @@ var saveFormats = map[string]saveFormat{
 		w := gzip.NewWriter(to)
 		return errors.Join(json.NewEncoder(w).Encode(rows), w.Close())
 	},
+	"totals": func(to io.Writer, partition int, rows map[string]string) error {
+		_, err := fmt.Fprintf(to, `{"partition":%d,"total":%d}`, partition, len(rows))
+		return err
+	},
+	"binary page": func(to io.Writer, partition int, rows map[string]string) error {
+		page := bytes.NewBuffer(binary.BigEndian.AppendUint32([]byte("page"), uint32(partition)))
+		err := writeLines(page, partition, rows)
+		_, writeErr := to.Write(append(page.Bytes(), make([]byte, 4096-page.Len())...))
+		return errors.Join(err, writeErr)
+	},
 	"pages": func(to io.Writer, partition int, rows map[string]string) error {
 		var page strings.Builder
 		err := writeLines(&page, partition, rows)
 		w := tar.NewWriter(to)
-		err = errors.Join(err, w.WriteHeader(&tar.Header{Name: fmt.Sprint("rows-", 1000+partition), Size: 4096}))
+		err = errors.Join(err, w.WriteHeader(&tar.Header{Name: fmt.Sprint("rows-", partition), Size: 4096}))
 		_, writeErr := fmt.Fprintf(w, "%-4096s", page.String())
 		return errors.Join(err, writeErr, w.Close())
 	},
@@ -81,7 +92,11 @@ var saveFormats = map[string]saveFormat{
 
 func TestIsEmpty_FindsOneRowBehindAnyHeader(t *testing.T) {
 	for name, format := range saveFormats {
-		for _, partitions := range []int{1, 2, 16, 300} {
+		counts := []int{1, 2, 16}
+		if name == "binary" || name == "gob" { // Their headers grow with the index.
+			counts = append(counts, 300)
+		}
+		for _, partitions := range counts {
 			t.Run(fmt.Sprint(name, "/", partitions), func(t *testing.T) {
 				want := func(wantEmpty bool, rows map[int]map[string]string) {
 					t.Helper()
@@ -136,7 +151,11 @@ func TestIsEmpty_WithUnusualBackends(t *testing.T) {
 		"Save fails":                      {formatted{format: failing}, false, errDown},
 		"it is large":                     {formatted{format: endless}, false, nil},
 		"an array with a constant header": {formatted{format: sixteen(saveFormats["constant"])}, true, nil},
-		"an array with a varying header":  {formatted{format: sixteen(saveFormats["json"])}, false, nil},
+		"an array with the index":         {formatted{format: sixteen(saveFormats["totals"])}, true, nil},
+		"an array with a total": {
+			formatted{format: sixteen(saveFormats["totals"]), rows: map[int]map[string]string{5: {"a": "b"}}}, false, nil,
+		},
+		"an array with a varying header": {formatted{format: sixteen(saveFormats["nonce"])}, false, nil},
 	} {
 		if got, err := isEmpty(t.Context(), test.backend, 16); got != test.want || !errors.Is(err, test.wantErr) {
 			t.Errorf("%s: got %v, %v; want %v, %v", name, got, err, test.want, test.wantErr)
