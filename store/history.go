@@ -1,17 +1,23 @@
 package store
 
 import (
+	"bytes"
+	"hash/crc32"
 	"iter"
 	"slices"
+
+	"github.com/skshohagmiah/clusterkit"
 )
 
 const (
 	// A history has at least minSegments, so that dropping the oldest one keeps most of it.
 	minSegments     = 8
 	maxSegmentBytes = 1 << 20
+	// maxTailBytes limits the entries that outlast a clean stop or a split.
+	maxTailBytes = 256 << 10
 )
 
-// history has the latest changes of all partitions of a node, for the replicas that return. It lives only in memory.
+// history has the latest changes of all partitions of a node, for the replicas that return. A crash erases it.
 //
 // An entry says that a change leads from one position to another. That stays true whatever happens to this node's own
 // data, so only a split, which changes the meaning of a partition's index, invalidates entries.
@@ -22,6 +28,8 @@ type history struct {
 	segments [][]byte
 	// shared counts the oldest segments, which a snapshot may still read. The others are reused when they expire.
 	shared int
+	// earlier has the tail from before the last split or clean stop. It serves only the inheritance of a primary.
+	earlier []byte
 }
 
 func (h *history) add(e *entry) {
@@ -52,12 +60,55 @@ func (h *history) makeRoom(size int) (segment []byte) {
 	return segment
 }
 
-func (h *history) clear() { *h = history{maxBytes: h.maxBytes} }
+// split clears the history, whose changes would put keys back into the parent. Both halves keep its chain in the tail,
+// where a change of the other half has no key.
+func (h *history) split(s clusterkit.Split) {
+	entries := entryReader{from: bytes.NewReader(h.tail())}
+	*h = history{maxBytes: h.maxBytes}
+	for e, err := entries.next(); err == nil; e, err = entries.next() {
+		if e.Partition == s.From {
+			other := entry{Change: Change{Partition: s.Into}, step: e.step}
+			if s.Moves(e.Key) {
+				e.Partition, other.Partition = s.Into, s.From
+			}
+			h.earlier = appendEntry(h.earlier, &other)
+		}
+		h.earlier = appendEntry(h.earlier, &e)
+	}
+}
 
 // snapshot returns the present entries, which the caller may read while the history changes.
 func (h *history) snapshot() pastEntries {
 	h.shared = len(h.segments)
 	return slices.Clone(h.segments)
+}
+
+// snapshotWithEarlier is like snapshot, but begins with the earlier entries.
+func (h *history) snapshotWithEarlier() pastEntries { return slices.Insert(h.snapshot(), 0, h.earlier) }
+
+// tail returns the newest entries, oldest first.
+func (h *history) tail() []byte {
+	var kept [][]byte
+	room := maxTailBytes
+	for _, segment := range slices.Backward(h.snapshotWithEarlier()) {
+		isLast := len(segment) > room
+		for len(segment) > room {
+			segment = segment[entryHeader(segment).size():]
+		}
+		kept, room = append(kept, segment), room-len(segment)
+		if isLast {
+			break
+		}
+	}
+	slices.Reverse(kept)
+	return slices.Concat(kept...)
+}
+
+// inherit takes over the tail of the last process, unless that is damaged.
+func (h *history) inherit(tail []byte, checksum uint32) {
+	if crc32.ChecksumIEEE(tail) == checksum {
+		h.earlier = tail
+	}
 }
 
 // pastEntries has the segments of a history at one moment.

@@ -2,7 +2,6 @@ package store
 
 import (
 	"bytes"
-	"maps"
 )
 
 // The inheritance of a new primary
@@ -10,9 +9,16 @@ import (
 // Suppose that node-1 crashes while change 9 is in flight. Node-2 has it, and becomes the primary, but node-3 has only
 // change 8. A second failover would lose change 9. So node-2 asks its followers for their progress, and finds in its
 // history which keys they may lack. Those become unsettled, as if its own writes had failed.
+//
+// A crash erases the history. A primary that cannot name the keys serves them all, and leaves the rest to the repair:
+// to wait for that would stop all reads for two copies after each power failure.
 
-// maxLooseBytes limits the memory of the loose changes of a node.
-const maxLooseBytes = 16 << 20
+const (
+	// maxLooseBytes limits the memory of the loose changes of a node.
+	maxLooseBytes = 16 << 20
+	// maxSuspectedKeys is how many of the latest keys a follower is taken to lack if it does not know its progress.
+	maxSuspectedKeys = 256
+)
 
 // looseChanges has the latest change of each key that a follower has received since it missed one, or failed to apply
 // one. No position describes those, and Apply may have stored any of them.
@@ -62,73 +68,71 @@ func (s *Store) dropLooseLocked(p *partition) {
 type inheritance struct {
 	partition int
 	epoch     uint64
-	progress  progress
-	// loose has the changes beyond progress.complete. It is nil if there are none, or if they are unknown.
-	loose map[string]Change
-	past  pastEntries
-	// hasForgotten says that a restart has cost the replica its exact position, and that no follower has shown a
-	// failed write since.
-	hasForgotten bool
+	complete  position
+	loose     map[string]Change // the changes beyond complete
+	past      pastEntries
+}
+
+// inheritance returns nil if the replica is new, or does not know the latest change of any key.
+func (p *partition) inheritance(epoch uint64) *inheritance {
+	in := &inheritance{partition: p.index, epoch: epoch, complete: p.progress.complete}
+	switch {
+	case p.progress == exactly(position{}):
+		return nil
+	case p.progress.isExact():
+		return in
+	case p.progress.isKnown && p.progress.unsureIn == 0 && p.loose != nil:
+		in.loose = p.loose.byKey
+		return in
+	}
+	return nil
 }
 
 // followerState is what a follower tells a new primary about its replica.
 type followerState struct {
-	IsKnown          bool
-	Complete, Newest position
-	// HasForgotten says that the node has restarted, and has no bookmark that could vouch for a position.
-	HasForgotten bool
-	// IsFailing says that its backend has just failed, so a repair would probably fail too.
-	IsFailing bool
+	IsKnown  bool
+	Complete position
 }
 
-// showsFailedWriteBefore reports whether the follower knows that a write of an earlier epoch has not reached all
-// replicas.
-func (f followerState) showsFailedWriteBefore(epoch uint64) bool {
-	return f.Complete != f.Newest && f.Newest.Epoch < epoch
-}
-
-// lackedBy returns the latest change of each key for which a follower may have an older value than the primary had. It
-// returns false if any key could be among them. A follower that is ahead lacks nothing: its further changes are failed
-// writes, which may take effect late.
-func (in *inheritance) lackedBy(f followerState) (changes map[string]Change, ok bool) {
-	own := in.progress
-	switch {
-	case f.IsKnown && f.Complete.Epoch == in.epoch: // It has continued from this node's data, or has copied it.
-		return nil, true
-	case (in.hasForgotten && own.complete == own.newest) || f.HasForgotten:
-		// Nothing says which writes were in flight at a crash, or that there were any. To wait for a copy would stop
-		// all reads after each power failure.
-		return nil, true
-	case !f.IsKnown || !own.isKnown || own.unsureIn != 0 || (!own.isExact() && in.loose == nil):
-		return nil, false
+// lackedBy returns the latest change of each key for which a follower may have an older value than the primary had, as
+// far as the history reaches, and without the keys of loose changes. A follower that is ahead lacks nothing: its
+// further changes are failed writes, which may take effect late.
+func (in *inheritance) lackedBy(f followerState) map[string]Change {
+	if !f.IsKnown {
+		f.Complete = position{}
+	} else if f.Complete.Epoch == in.epoch { // It has continued from this node's data, or has copied it.
+		return nil
 	}
-	shared, ok := in.past.sharedBy(in.partition, own.complete, f.Complete)
-	if !ok {
-		return nil, false
-	}
-	missed, ok := in.past.missedBy(exactly(shared), in.partition, own.complete)
-	if !ok {
-		return nil, false
-	}
-	changes = make(map[string]Change)
-	for _, encoded := range missed {
+	changes := make(map[string]Change)
+	at, shared := in.complete, in.past.sharedBy(in.partition, in.complete, f.Complete)
+	for encoded := range in.past.newestFirst(in.partition) {
+		if !at.isAfter(shared) || (!f.IsKnown && len(changes) == maxSuspectedKeys) {
+			break
+		}
+		if encoded.step().to != at {
+			continue
+		}
 		e, err := (&entryReader{from: bytes.NewReader(encoded)}).next()
 		if err != nil {
-			return nil, false
+			break
 		}
-		changes[e.Key] = e.Change
+		_, isLoose := in.loose[e.Key]
+		if _, isReplaced := changes[e.Key]; !isReplaced && !isLoose && e.Key != "" { // See history.split.
+			changes[e.Key] = e.Change
+		}
+		at = encoded.step().from
 	}
-	maps.Copy(changes, in.loose)
-	return changes, true
+	return changes
 }
 
-// sharedBy returns the latest position that is in the chains of both a and b, if the history reaches back to it.
-func (past pastEntries) sharedBy(partition int, a, b position) (shared position, ok bool) {
+// sharedBy returns the latest position that is in the chains of both a and b. If the history does not reach back
+// to it, that is the zero position.
+func (past pastEntries) sharedBy(partition int, a, b position) position {
 	if b.isAfter(a) {
 		a, b = b, a
 	}
 	if a.Epoch == b.Epoch || b == (position{}) {
-		return b, true
+		return b
 	}
 	for e := range past.newestFirst(partition) {
 		if e.step().to != a {
@@ -138,8 +142,8 @@ func (past pastEntries) sharedBy(partition int, a, b position) (shared position,
 			a, b = b, a
 		}
 		if a.Epoch == b.Epoch {
-			return b, true
+			return b
 		}
 	}
-	return position{}, false
+	return position{}
 }

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"hash/crc32"
 	"net"
 	"os"
 	"path/filepath"
@@ -152,7 +153,10 @@ func (s *Store) inherit(state savedState) {
 	for index, saved := range state.Replicas {
 		p := s.partitionLocked(index)
 		p.progress = progress{isKnown: true, complete: saved.Complete, newest: saved.Newest, unsureIn: saved.UnsureIn}
-		p.isAssumed, p.hasRestarted = false, true
+		p.isAssumed = false
+	}
+	if len(state.Replicas) > 0 { // Otherwise another process may have split the partitions since.
+		s.history.inherit(state.Tail, state.TailChecksum)
 	}
 }
 
@@ -258,6 +262,12 @@ func (s *Store) close(ctx context.Context) error {
 	}
 	state := s.stateWith((*partition).progressForReturn)
 	state.HasStopped = s.ownStamp() != stamp{} // Otherwise the next process must still wait for a witness.
+	if s.hasOwnBookmark() {
+		s.mu.Lock()
+		state.Tail = s.history.tail()
+		s.mu.Unlock()
+		state.TailChecksum = crc32.ChecksumIEEE(state.Tail)
+	}
 	return s.bookmarks.close(ctx, state)
 }
 

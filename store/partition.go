@@ -27,9 +27,6 @@ type partition struct {
 	failed map[string]*failedChange
 	// loose has the changes beyond progress.complete. It is nil if progress is exact, or if they are unknown.
 	loose *looseChanges
-	// One of these is true from a restart until the replica copies or is promoted: with a saved progress, or in a store
-	// without a bookmark.
-	hasRestarted, hasForgotten bool
 
 	term *term // nil unless the node is the primary
 
@@ -71,11 +68,6 @@ func (p *partition) progressAfterCrash() progress {
 	have.unsureIn = cmp.Or(have.unsureIn, p.epoch)
 	if !have.isKnown || have.unsureIn == 0 || (!p.isIdle() && have.newest.Epoch != p.epoch) {
 		return progress{}
-	}
-	if p.term.hasFailedWrites() {
-		// The progress of a primary is of no use for a catch-up, because a crash ends its epoch. Being inexact, it
-		// tells the next primary that the replicas differ.
-		have.newest.Sequence++
 	}
 	return have
 }
@@ -177,7 +169,7 @@ func (s *Store) onTransition(ctx context.Context, t clusterkit.Transition) error
 	// The first replicas of a partition are in sync without a copy. Any other may have data from an earlier life.
 	isFirstReplica := !t.Resumed && (t.After == clusterkit.RolePrimary || t.After == clusterkit.RoleReplica)
 	if p.isAssumed && !isFirstReplica {
-		p.progress, p.hasForgotten = progress{}, s.bookmarks == nil && t.Resumed
+		p.progress = progress{}
 	}
 	if p.term != nil && p.term.epoch < t.Epoch {
 		s.endTermLocked(p)
@@ -255,7 +247,6 @@ func (s *Store) loadPartition(ctx context.Context, index int, from io.Reader) er
 func (s *Store) eraseProgress(ctx context.Context, index int) error {
 	p := s.lockPartition(index)
 	s.giveUpLocked(p)
-	p.hasRestarted, p.hasForgotten = false, false
 	if p.term != nil { // A restore replaces the data, so no read may resend an earlier change.
 		s.publishLocked(s.beginTermLocked(p, p.term.epoch))
 	}
@@ -271,7 +262,7 @@ func (s *Store) split(ctx context.Context, splitter Splitter, split clusterkit.S
 		parent := s.lockPartition(split.From)
 		inherited, generation := parent.progressForReturn(), s.generation
 		s.giveUpLocked(parent)
-		s.history.clear() // Its changes would put keys back into the parent.
+		s.history.split(split)
 		s.mu.Unlock()
 
 		err := s.calls.run(ctx, methodSplit, split.From, func(*call) error { return splitter.Split(ctx, split) })
@@ -285,7 +276,6 @@ func (s *Store) split(ctx context.Context, splitter Splitter, split clusterkit.S
 			inherited = progress{}
 		}
 		parent.progress, child.progress, child.isAssumed = inherited, inherited, parent.isAssumed
-		child.hasForgotten = parent.hasForgotten
 		return nil
 	})
 }

@@ -24,8 +24,8 @@ var errUnconfirmed = errors.New("the other replicas have not confirmed it in tim
 //
 // Read usually sends no message, takes no lock and allocates nothing. If a write of the key is in flight, it waits for
 // that write. If the key's last write has failed, Read replicates that change itself. A new primary first asks its
-// followers which keys they may lack. The exception is a crash of all replicas: no node knows which writes were in
-// flight then, so those can still vanish until the followers have copied.
+// followers which keys they may lack. A read never waits for a copy, though. So a failed write can still vanish if the
+// primary no longer has its change, above all after a crash, until the followers have been repaired.
 //
 // The errors are that of read, those of ClusterKit.Read, and ErrUnavailable: during a restore, and if the other
 // replicas cannot store the key's last change, or have not done so within five seconds.
@@ -94,7 +94,6 @@ func (s *Store) examineLocked(r *reader, in ownership.Token) (changed <-chan str
 	case t == nil || t.epoch != in.Epoch:
 		return nil, errNoLongerPrimary
 	case t.uncertainty.covers(r.key):
-		t.uncertainty.noteReader()
 		return t.uncertainty.changed.next(), nil
 	}
 	k := t.keys[r.key]

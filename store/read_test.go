@@ -279,77 +279,58 @@ func TestRead_AfterAFailoverReplicatesWhatTheOtherFollowerLacks(t *testing.T) {
 }
 
 func TestRead_AfterAFailoverReplicatesAChangeThatWasInFlight(t *testing.T) {
-	for name, s := range map[string]setup{
-		"from its history":  {},
-		"without a history": {options: store.Options{HistoryBytes: 1}},
-	} {
-		t.Run(name, func(t *testing.T) {
-			eachMinimum(t, s, func(t *testing.T, l *lab, key, other string) {
-				primary, successor := l.roles(0)
-				l.Cut(primary, 3-primary-successor)
-				var writer sync.WaitGroup
-				app := l.App(primary)
-				writer.Go(func() { _ = app.Write(t.Context(), key, []byte("paid")) })
-				l.awaitValue(successor, key, "paid")
-				l.killPrimary()
-				writer.Wait()
-				if promoted, _ := l.roles(0); promoted != successor {
-					t.Fatalf("node-%d is the primary, but the test needs node-%d", promoted, successor)
-				}
-				l.values[key] = "paid"
-				l.mustRead(key, "paid")
-				l.mustRead(other, "open")
-				l.Heal()
-				l.start(primary)
-			})
-		})
-	}
+	eachMinimum(t, setup{}, func(t *testing.T, l *lab, key, other string) {
+		primary, successor := l.roles(0)
+		l.Cut(primary, 3-primary-successor)
+		var writer sync.WaitGroup
+		app := l.App(primary)
+		writer.Go(func() { _ = app.Write(t.Context(), key, []byte("paid")) })
+		l.awaitValue(successor, key, "paid")
+		l.killPrimary()
+		writer.Wait()
+		if promoted, _ := l.roles(0); promoted != successor {
+			t.Fatalf("node-%d is the primary, but the test needs node-%d", promoted, successor)
+		}
+		l.values[key] = "paid"
+		l.mustRead(key, "paid")
+		l.mustRead(other, "open")
+		l.Heal()
+		l.start(primary)
+	})
 }
 
 func TestRead_OfAFailedWriteSurvivesARestartOfAllNodes(t *testing.T) {
-	for name, end := range map[string]func(*lab){
-		"stop":  func(l *lab) { l.stop(0, 1, 2) },
-		"crash": func(l *lab) { l.Kill(0, 1, 2) },
-	} {
-		t.Run(name, func(t *testing.T) {
-			run(t, setup{}, func(_ *testing.T, l *lab) {
-				// Node-2 does not know that it lacks the writes, and no repair can take it out.
-				keys := make([]string, len(l.latest().Partitions))
-				for index := range keys {
-					keys[index] = l.keyIn(index, "order")
-				}
-				l.setMinimum(3)
-				defer l.setMinimum(2) // The repair of the changes that no read has returned needs a spare replica.
-				l.fill("order")
-				l.databases[2].onMethod("Apply", func(ctx context.Context, _ int, _ []store.Change) error {
-					return pause(ctx, time.Hour)
-				})
-				var writers sync.WaitGroup
-				for _, key := range keys {
-					writers.Go(func() { _ = l.write(key, "paid") })
-				}
-				writers.Wait()
-				time.Sleep(time.Second) // The nodes save their positions.
-				end(l)
-				l.databases[2].repair()
-				l.start(0, 1, 2)
-				l.awaitHealth()
-				for _, key := range keys {
-					l.expectLastingRead(key)
-				}
-			})
+	run(t, setup{}, func(_ *testing.T, l *lab) {
+		// Node-2 does not know that it lacks the writes, and no repair can take it out.
+		keys := make([]string, len(l.latest().Partitions))
+		for index := range keys {
+			keys[index] = l.keyIn(index, "order")
+		}
+		l.setMinimum(3)
+		defer l.setMinimum(2) // The repair of the changes that no read has returned needs a spare replica.
+		l.fill("order")
+		l.databases[2].onMethod("Apply", func(ctx context.Context, _ int, _ []store.Change) error {
+			return pause(ctx, time.Hour)
 		})
-	}
+		var writers sync.WaitGroup
+		for _, key := range keys {
+			writers.Go(func() { _ = l.write(key, "paid") })
+		}
+		writers.Wait()
+		l.stop(0, 1, 2)
+		l.databases[2].repair()
+		l.start(0, 1, 2)
+		l.awaitHealth()
+		for _, key := range keys {
+			l.expectLastingRead(key)
+		}
+	})
 }
 
 func TestRead_WaitsForNoCopyAfterAPowerFailure(t *testing.T) {
 	eachMinimum(t, setup{}, func(t *testing.T, l *lab, key, _ string) {
 		time.Sleep(time.Second) // The nodes save their positions.
-		for i := range l.databases {
-			l.databases[i].onMethod("Load", func(ctx context.Context, _ int, _ []store.Change) error {
-				return pause(ctx, 30*time.Second)
-			})
-		}
+		l.slowDownCopies()
 		l.Kill(0, 1, 2)
 		l.start(0, 1, 2)
 		began := time.Now()
@@ -362,7 +343,7 @@ func TestRead_WaitsForNoCopyAfterAPowerFailure(t *testing.T) {
 }
 
 func TestRead_OfMoreFailedWritesThanThePrimaryKeeps(t *testing.T) {
-	eachMinimum(t, setup{}, func(_ *testing.T, l *lab, _, other string) {
+	eachMinimum(t, setup{}, func(t *testing.T, l *lab, _, other string) {
 		value := strings.Repeat("v", 3<<20)
 		repair := l.breakDatabases((*database).fillDisk, l.followers()...)
 		var last string
@@ -371,12 +352,22 @@ func TestRead_OfMoreFailedWritesThanThePrimaryKeeps(t *testing.T) {
 			l.mustFailWrite(last, value)
 		}
 		l.mustRead(other, "open")
+		var writer sync.WaitGroup
+		writer.Go(func() {
+			time.Sleep(2 * time.Second)
+			_ = l.write(l.keyIn(0, "0-"), value) // It shows that the fault persists.
+		})
 		l.mustRefuseRead(last)
-		if inSync := l.latest().Partitions[0].InSync(); inSync < 2 {
-			l.t.Error("the last follower is out, although it cannot be repaired yet")
-		}
+		writer.Wait()
 		repair()
-		l.mustRead(last, value)
+		primary, _ := l.roles(0)
+		if _, err := l.readOn(primary, last); err != nil {
+			t.Errorf("after the fault: %v", err)
+		}
+		if l.latest().Partitions[0].InSync() < l.latest().Settings.MinInSyncReplicas {
+			t.Error("a read has taken out a follower that the partition needs")
+		}
+		l.setMinimum(2) // The repair needs a spare replica.
 	})
 }
 

@@ -15,21 +15,24 @@ import (
 	"github.com/skshohagmiah/clusterkit/hooks/ownership"
 	"github.com/skshohagmiah/clusterkit/internal/topology"
 	"github.com/skshohagmiah/clusterkit/internal/util/wakeup"
-	"github.com/skshohagmiah/clusterkit/raftstore/fsm"
 )
 
 // Uncertainty
 //
-// Sometimes a primary cannot name the changes that its followers may lack: until they have told it their progress at
-// the start of its epoch, if its history is too short, or after more failed writes than it can keep. The keys are then
-// uncertain, and their reads wait until each follower has cleared that up, is out, or has returned from there.
+// Sometimes a primary cannot resend the changes that its followers may lack: until they have told it their progress at
+// the start of its epoch, or after more failed writes than it can keep. The keys are then uncertain, and their reads
+// wait until each follower has cleared that up, is out, or has returned from there.
 //
-// The usual repair brings that about, unless the partition cannot spare the follower. So once a read waits, the primary
-// takes a working follower out even then, and writes fail until it has caught up.
+// That wait is short, and takes no follower out. The partition may need the follower, and a copy can take minutes.
 
 const (
 	// roundInterval is the pause between two attempts to end an uncertainty, unless the topology changes.
 	roundInterval = 200 * time.Millisecond
+	// answerTimeout is how long the reads of a new primary wait for the progress of a follower.
+	answerTimeout = 2 * arrivalTimeout
+	// repairTimeout is how long after a failed write the reads of uncertain keys wait for the repair. It is less than
+	// settleTimeout, so that no read fails that begins after the fault.
+	repairTimeout = settleTimeout - time.Second/2
 	// filterSlots is the size of the filter of uncertain keys, in bits.
 	filterSlots = 1 << 19
 	// maxWrittenKeys limits uncertainty.written. With more, the primary forgets its inheritance.
@@ -41,17 +44,19 @@ type uncertainty struct {
 	// version is that of the topology when the uncertainty last grew. A replica with a later session has all that it
 	// covers.
 	version uint64
-	// filter has a bit for the hash of each uncertain key. If it is nil, all keys are uncertain, except for written.
+	// filter has a bit for the hash of each uncertain key. If it is nil, inherited makes all keys uncertain, except
+	// for written.
 	filter *[filterSlots / 64]uint64
 	// inherited is nil unless the uncertainty is only about the start of the epoch. written has the keys that have
 	// changed since, and cleared the followers that lack only unsettled keys.
 	inherited *inheritance
 	written   map[string]struct{}
 	cleared   []string
-	// blocksReads is false while only replicas that are out remain to be asked. They may be readmitted without a copy.
+	// blocksReads is false after deadline, and while only replicas that are out remain to be asked. They may be
+	// readmitted without a copy.
 	blocksReads bool
+	deadline    time.Time
 	hasServed   bool // blocksReads has been false
-	hasReader   bool // a read has waited
 
 	changed event
 	wake    chan struct{} // wakes resolveUncertainty
@@ -67,12 +72,13 @@ func (u *uncertainty) covers(key string) bool {
 		return u.filter[slot/64]&(1<<(slot%64)) != 0
 	}
 	_, isWritten := u.written[key]
-	return !isWritten
+	return u.inherited != nil && !isWritten
 }
 
-func (u *uncertainty) noteReader() {
-	if !u.hasReader {
-		u.hasReader = true
+// noteFailure records that the fault persists, so that no repair can have ended. A nil uncertainty records nothing.
+func (u *uncertainty) noteFailure() {
+	if u != nil && u.filter != nil {
+		u.deadline = time.Now().Add(repairTimeout)
 		wakeup.Signal(u.wake)
 	}
 }
@@ -116,32 +122,33 @@ func (s *Store) inheritLocked(p *partition, epoch uint64) {
 		return
 	}
 	t := s.beginTermLocked(p, epoch)
-	if p.progress != exactly(position{}) {
-		in := &inheritance{
-			partition: p.index, epoch: epoch, progress: p.progress, past: s.history.snapshot(),
-			hasForgotten: p.hasForgotten || (p.hasRestarted && p.progress.unsureIn != 0),
+	if in := p.inheritance(epoch); in != nil {
+		in.past = s.history.snapshotWithEarlier()
+		for _, change := range in.loose { // Not even this node is sure to have them.
+			s.keepLocked(t, change)
 		}
-		if p.loose != nil && !p.progress.isExact() {
-			in.loose = p.loose.byKey
-		}
-		s.beginUncertaintyLocked(t, &uncertainty{inherited: in, written: make(map[string]struct{})})
+		s.beginUncertaintyLocked(t, &uncertainty{
+			inherited: in, written: make(map[string]struct{}), deadline: time.Now().Add(answerTimeout),
+		})
 	}
 	s.dropLooseLocked(p)
-	p.hasRestarted, p.hasForgotten = false, false
 	s.publishLocked(t)
 }
 
 // markUncertainLocked makes a key uncertain whose last change the primary cannot resend. The caller holds s.mu.
 func (s *Store) markUncertainLocked(t *term, key string) {
 	if t.uncertainty == nil {
-		s.beginUncertaintyLocked(t, &uncertainty{filter: new([filterSlots / 64]uint64)})
+		s.beginUncertaintyLocked(t, new(uncertainty))
 	}
 	u := t.uncertainty
 	u.forgetInheritance()
 	u.version, u.blocksReads = s.ownership.Topology().Version, true
-	if slot := slotOf(key, filterSlots); u.filter != nil {
-		u.filter[slot/64] |= 1 << (slot % 64)
+	if u.filter == nil {
+		u.filter = new([filterSlots / 64]uint64)
 	}
+	slot := slotOf(key, filterSlots)
+	u.filter[slot/64] |= 1 << (slot % 64)
+	u.noteFailure()
 	s.publishLocked(t)
 	if p := s.partitions[t.partition]; p.failed[key] != nil { // A catch-up would lack the change.
 		s.giveUpLocked(p)
@@ -165,20 +172,21 @@ func (s *Store) resolveUncertainty(t *term, u *uncertainty) {
 			return
 		}
 		if len(r.questioned) > 0 && pause == nil {
-			states := s.askFollowers(known, t, r)
-			if s.clearFollowers(t, u, r.inherited, states) {
+			if s.clearFollowers(t, u, r, s.askFollowers(known, t, r)) {
 				continue
 			}
-			if r.hasReader {
-				s.takeOutSuspect(known, known.Partitions[t.partition], r, states)
-			}
 			pause = time.After(roundInterval)
+		}
+		var expiry <-chan time.Time
+		if !r.deadline.IsZero() {
+			expiry = time.After(time.Until(r.deadline))
 		}
 		select {
 		case <-pause:
 			pause = nil
 		case <-u.wake:
 			pause = nil
+		case <-expiry:
 		case <-topologyChanged:
 		case <-s.lifetime.Done():
 			return
@@ -189,8 +197,8 @@ func (s *Store) resolveUncertainty(t *term, u *uncertainty) {
 // round is one attempt to end an uncertainty.
 type round struct {
 	inherited *inheritance
-	hasReader bool
-	// questioned has the suspects that take writes. It is empty if there is nothing to ask or to decide yet.
+	deadline  time.Time // zero unless reads wait
+	// questioned has the suspects that take writes. It is empty if there is nothing to ask.
 	questioned []*topology.Replica
 	at         position // of the primary
 }
@@ -210,38 +218,28 @@ func (s *Store) reviewUncertainty(t *term, u *uncertainty, known *topology.Topol
 	defer s.publishLocked(t)
 	defer u.changed.announce()
 	suspects := u.suspects(assigned)
-	if len(suspects) == 0 && known.Version >= u.version && p.abandoned == 0 {
+	isCleared := len(suspects) == 0 && known.Version >= u.version && p.abandoned == 0
+	if isCleared || (u.inherited == nil && u.filter == nil) {
 		t.uncertainty = nil
 		return nil
 	}
-	r := &round{inherited: u.inherited, hasReader: u.hasReader, at: p.progress.complete}
+	r := &round{inherited: u.inherited, at: p.progress.complete}
 	receivers := slices.DeleteFunc(suspects, func(r *topology.Replica) bool { return !r.TakesWrites() })
-	u.blocksReads = u.inherited == nil || len(receivers) > 0
+	u.blocksReads = time.Now().Before(u.deadline) && (u.inherited == nil || len(receivers) > 0)
 	u.hasServed = u.hasServed || !u.blocksReads
-	if u.inherited != nil || u.hasReader {
+	if u.blocksReads {
+		r.deadline = u.deadline
+	}
+	if u.inherited != nil {
 		r.questioned = receivers
 	}
 	return r
 }
 
 // clearFollowers makes the keys unsettled that some followers may lack, and reports whether the suspects have changed.
-func (s *Store) clearFollowers(
-	t *term, u *uncertainty, in *inheritance, states map[string]followerState,
-) (hasChanged bool) {
-	if in == nil {
-		return false
-	}
-	for _, state := range states {
-		if in.hasForgotten && state.showsFailedWriteBefore(in.epoch) { // Any other follower may lack that write.
-			in.hasForgotten = false
-			s.mu.Lock()
-			u.cleared = nil
-			s.mu.Unlock()
-			return true
-		}
-	}
+func (s *Store) clearFollowers(t *term, u *uncertainty, r *round, states map[string]followerState) (hasChanged bool) {
 	for nodeID, state := range states {
-		if lacked, ok := in.lackedBy(state); ok && s.clearFollower(t, u, nodeID, lacked) {
+		if s.clearFollower(t, u, nodeID, r.inherited.lackedBy(state)) {
 			hasChanged = true
 		}
 	}
@@ -261,17 +259,18 @@ func (s *Store) clearFollower(t *term, u *uncertainty, nodeID string, lacked map
 	for _, change := range lacked {
 		if !s.keepLocked(t, change) {
 			s.markUncertainLocked(t, change.Key)
-			return false
 		}
 	}
-	u.cleared = append(u.cleared, nodeID)
+	if u.inherited != nil {
+		u.cleared = append(u.cleared, nodeID)
+	}
 	if u.hasServed {
 		s.goroutines.Go(func() { s.resendAll(t, lacked) })
 	}
 	return true
 }
 
-// resendAll settles the keys that a readmitted follower lacks. Reads may have returned them while it was out.
+// resendAll settles the keys that a follower lacks. Reads may have returned them while it was out or silent.
 func (s *Store) resendAll(t *term, lacked map[string]Change) {
 	var resends errgroup.Group
 	resends.SetLimit(maxConcurrentRepeats)
@@ -283,58 +282,12 @@ func (s *Store) resendAll(t *term, lacked map[string]Change) {
 	_ = resends.Wait() // After a failure, the next read tries again.
 }
 
-// takeOutSuspect takes out at most one follower, for the reads that wait. After a failure, the next round tries again.
-func (s *Store) takeOutSuspect(t *topology.Topology, p *topology.Partition, r *round, states map[string]followerState) {
-	ctx, cancel := context.WithTimeout(s.lifetime, compareTimeout)
-	defer cancel()
-	chosen := suspectToTakeOut(t, p, r.questioned, states)
-	switch {
-	case chosen == nil || !s.isRegisteredIn(s.ownership.Topology()):
-	case s.ownership.Topology().Partitions[p.Index].Version != p.Version:
-	case !t.MustStayInSync(p, chosen):
-		_ = s.takeOut(ctx, p, chosen)
-	default: // A replica that is only out would be readmitted immediately, because it has missed no write.
-		_ = s.host.Operate(ctx, fsm.MarkReplica{
-			Partition: p.Index, Epoch: p.Epoch, Node: chosen.Node, Session: chosen.Session, Transient: true,
-		}, fsm.ResetReplica{Partition: p.Index, Node: chosen.Node})
-	}
-}
-
-// suspectToTakeOut returns one of the suspects, or nil. states has those that have responded.
-//
-// A follower that is silent or failing goes only if the partition can spare it, and the remaining ones work, because
-// the primary could be the faulty one. A working one goes in any case, unless another replica copies, or fails to.
-func suspectToTakeOut(
-	t *topology.Topology, p *topology.Partition, suspects []*topology.Replica, states map[string]followerState,
-) *topology.Replica {
-	works := func(r *topology.Replica) bool {
-		state, hasResponded := states[r.Node]
-		return hasResponded && !state.IsFailing
-	}
-	if broken := slices.DeleteFunc(slices.Clone(suspects), works); len(broken) > 0 {
-		if len(broken) == 1 && p.InSync() > 2 && canSpare(t, p, broken[0].Node) {
-			return broken[0]
-		}
-		return nil
-	}
-	for _, r := range suspects {
-		if canSpare(t, p, r.Node) {
-			return r
-		}
-	}
-	hasFailedCopy := slices.ContainsFunc(p.Replicas, func(r topology.Replica) bool { return r.CopyFailed() })
-	if awaitsCopy(t, p) || hasFailedCopy || p.Move != nil || t.Splitting != nil {
-		return nil
-	}
-	return suspects[0]
-}
-
 // progressRequest asks a follower for its followerState.
 type progressRequest struct{ Partition, PartitionCount int }
 
 // askFollowers returns the states of the questioned followers that have responded.
 func (s *Store) askFollowers(known *topology.Topology, t *term, r *round) map[string]followerState {
-	ctx, cancel := context.WithTimeout(s.lifetime, 2*arrivalTimeout)
+	ctx, cancel := context.WithTimeout(s.lifetime, answerTimeout)
 	defer cancel()
 	states := make(map[string]followerState)
 	var requests sync.WaitGroup
@@ -371,9 +324,9 @@ func (s *Store) askByComparison(
 		return followerState{}, err
 	}
 	if standings[t.partition] == standingEqual {
-		return followerState{IsKnown: true, Complete: at, Newest: at}, nil
+		return followerState{IsKnown: true, Complete: at}, nil
 	}
-	return followerState{IsFailing: standings[t.partition] == standingUnclear}, nil
+	return followerState{}, nil
 }
 
 // serveProgress responds to one progressRequest.
@@ -392,15 +345,11 @@ func (s *Store) serveProgress(ctx context.Context, conn net.Conn) error {
 	}
 	var state followerState
 	err := s.await(ctx, request.Partition, func(p *partition) bool {
-		state = followerState{
-			IsKnown: p.progress.isKnown, Complete: p.progress.complete, Newest: p.progress.newest,
-			HasForgotten: p.hasForgotten,
-		}
+		state = followerState{IsKnown: p.progress.isKnown, Complete: p.progress.complete}
 		return !p.isAssumed
 	})
 	if err != nil {
 		return err
 	}
-	state.IsFailing = s.calls.hasFailedSince(request.Partition, time.Now().Add(-quietPeriod))
 	return respond(conn, state)
 }

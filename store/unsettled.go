@@ -8,7 +8,6 @@ import (
 
 	"github.com/skshohagmiah/clusterkit/hooks/ownership"
 	"github.com/skshohagmiah/clusterkit/internal/topology"
-	"github.com/skshohagmiah/clusterkit/internal/util/wakeup"
 )
 
 // Unsettled keys
@@ -45,19 +44,6 @@ type unsettledKey struct {
 	resendsBegun, resendsEnded int
 	resendErr                  error // of the last that has ended
 	changed                    event
-}
-
-// hasFailedWrites reports whether a follower may lack a change that is no longer in flight. A nil term has none.
-func (t *term) hasFailedWrites() bool {
-	if t == nil {
-		return false
-	}
-	for _, k := range t.keys {
-		if k.last != nil {
-			return true
-		}
-	}
-	return t.uncertainty != nil && t.uncertainty.filter != nil
 }
 
 // event wakes all who wait for the next change of something. Store.mu guards it. The zero value is ready to use.
@@ -165,7 +151,6 @@ func (s *Store) dropLastLocked(k *unsettledKey) {
 	if k.last != nil {
 		s.unsettledBytes -= k.last.size()
 		k.last = nil
-		wakeup.Signal(s.changed)
 	}
 }
 
@@ -180,7 +165,6 @@ func (s *Store) keepLocked(t *term, change Change) bool {
 	}
 	s.unsettleLocked(t, change.Key).last = last
 	s.unsettledBytes += last.size()
-	wakeup.Signal(s.changed) // See progressAfterCrash.
 	return true
 }
 
@@ -218,6 +202,9 @@ func (s *Store) endWrite(w *write, change Change, result writeResult) {
 	k.isWriting = false
 	if result != resultRefused {
 		t.uncertainty.noteWrite(change.Key)
+	}
+	if result == resultUnconfirmed {
+		t.uncertainty.noteFailure()
 	}
 	switch {
 	case result == resultConfirmed || (result == resultRefused && k.last == nil):

@@ -82,13 +82,13 @@ var storeMutations = []mutation{
 	},
 	{
 		defect: "a new primary reads a change that its follower lacks",
-		edits:  []edit{{"store/uncertainty.go", "p.progress != exactly(position{})", "false"}},
+		edits:  []edit{{"store/inheritance.go", "p.progress == exactly(position{})", "true"}},
 		test:   "store.TestRead_AfterAFailoverReplicatesAChangeThatWasInFlight", symptom: anyFailure,
 	},
 	{
 		defect: "a new primary forgets the changes for which its Apply has failed",
-		edits:  []edit{{"store/inheritance.go", "maps.Copy(changes, in.loose)", "_ = maps.Clone(in.loose)"}},
-		test:   "store.TestLackedBy", symptom: anyFailure,
+		edits:  []edit{{"store/inheritance.go", "in.loose = p.loose.byKey", ""}},
+		test:   "store.TestRead_AfterAFailoverReplicatesWhatTheOtherFollowerLacks", symptom: anyFailure,
 	},
 	{
 		defect: "a failed write that the primary cannot keep counts as safe",
@@ -96,8 +96,8 @@ var storeMutations = []mutation{
 		test:   "store.TestRead_OfMoreFailedWritesThanThePrimaryKeeps", symptom: anyFailure,
 	},
 	{
-		defect: "a crash makes the primary forget that a write has failed",
-		edits:  []edit{{"store/partition.go", "have.newest.Sequence++", ""}},
+		defect: "a clean stop makes the primary forget what its followers lack",
+		edits:  []edit{{"store/lifecycle.go", "state.Tail = s.history.tail()", ""}},
 		test:   "store.TestRead_OfAFailedWriteSurvivesARestartOfAllNodes", symptom: anyFailure,
 	},
 	{

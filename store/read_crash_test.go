@@ -1,0 +1,92 @@
+package store_test
+
+import (
+	"context"
+	"fmt"
+	"testing"
+	"time"
+
+	"github.com/skshohagmiah/clusterkit/store"
+)
+
+// slowDownCopies makes each Load take half a minute.
+func (l *lab) slowDownCopies() {
+	for i := range l.databases {
+		l.databases[i].onMethod("Load", func(ctx context.Context, _ int, _ []store.Change) error {
+			return pause(ctx, 30*time.Second)
+		})
+	}
+}
+
+// expectService checks that each partition accepts a write within five seconds. For some time after that, no write may
+// fail, and no read of the keys that fill has written with a prefix.
+func (l *lab) expectService(prefix string) {
+	l.t.Helper()
+	partitions, deadline := len(l.latest().Partitions), time.Now().Add(5*time.Second)
+	for index := range partitions {
+		l.insist(l.keyIn(index, "after"), "value", time.Until(deadline))
+	}
+	l.atFixedRate(time.Second/4, func(n int) bool { return n < 40 }, func(n int) {
+		index := n % partitions
+		primary, _ := l.roles(index)
+		if got, err := l.readOn(primary, l.keyIn(index, prefix)); err != nil || got != "value" {
+			l.t.Errorf("a read in partition-%d returns %q and %v", index, got, err)
+		}
+		if err := l.write(l.keyIn(index, fmt.Sprint(n, "-")), "value"); err != nil {
+			l.t.Errorf("a write in partition-%d returns %v", index, err)
+		}
+	})
+	for i := range l.databases {
+		l.databases[i].repair()
+	}
+}
+
+func TestRead_WaitsForNoCopyAfterCrashes(t *testing.T) {
+	for name, crashed := range map[string][]int{"one node": {0}, "two nodes": {0, 1}, "all nodes": {0, 1, 2}} {
+		t.Run(name, func(t *testing.T) {
+			eachMinimum(t, setup{partitions: 4}, func(_ *testing.T, l *lab, _, _ string) {
+				defer l.setMinimum(2) // The repair needs a spare replica.
+				l.fill("old")
+				for i := range l.databases { // The nodes then save their positions while they are busy.
+					l.databases[i].onMethod("Apply", func(ctx context.Context, _ int, _ []store.Change) error {
+						return pause(ctx, 2*time.Millisecond)
+					})
+				}
+				l.underLoad(4, time.Millisecond, 1, func() {
+					time.Sleep(700 * time.Millisecond)
+					l.Kill(crashed...)
+					l.slowDownCopies()
+					l.start(crashed...)
+				})
+				l.expectService("old")
+			})
+		})
+	}
+}
+
+func TestRead_OfOtherKeysWaitsForNoCopyAfterAFailedWriteAndACrash(t *testing.T) {
+	eachMinimum(t, setup{partitions: 4}, func(_ *testing.T, l *lab, key, _ string) {
+		defer l.setMinimum(2) // The repair needs a spare replica.
+		l.fill("old")
+		l.breakDatabases((*database).refuseChanges, l.followers()...)
+		l.mustFailWrite(key, "paid")
+		time.Sleep(time.Second) // The nodes save their positions.
+		l.Kill(0, 1, 2)
+		l.slowDownCopies()
+		l.start(0, 1, 2)
+		l.expectService("old")
+	})
+}
+
+func TestRead_AfterAFailoverWaitsOnlyBrieflyForASilentFollower(t *testing.T) {
+	eachMinimum(t, setup{}, func(_ *testing.T, l *lab, key, _ string) {
+		followers := l.followers()
+		l.Cut(followers[0], followers[1])
+		l.Cut(followers[1], followers[0])
+		former, _ := l.roles(0)
+		l.Kill(former)
+		l.start(former)
+		l.expectLastingRead(key)
+		l.Heal()
+	})
+}
