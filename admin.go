@@ -118,6 +118,9 @@ func (a Admin) ResetReplica(ctx context.Context, partitionID, nodeID string) err
 // partition is online and has an intact replica. With package store, it also applies to the partitions that the node
 // leads after a crash, and does not serve until another replica confirms that its volume is not an old snapshot.
 //
+// It ends the wait of a new node whose source is down. If that node waits for missing replicas, the call applies to
+// every offline partition. Those of which no running node has data restart empty. This needs cluster version 14.
+//
 // If every in-sync replica of a listed partition is damaged, nodeID must be its primary. That node
 // then deletes the keys that no running replica can repair, and the other replicas copy from it.
 // A state machine returns to its last saved state. It starts empty if that is missing or has no usable manifest.

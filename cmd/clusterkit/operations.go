@@ -230,6 +230,8 @@ func (*promoteCmd) Help() string {
 		"The command first shows the position of each replica. Where another running replica is newer than the " +
 		"node's, that one becomes the primary. To discard that replica instead, stop its node first. " +
 		"A partition without any replica restarts empty.\n\n" +
+		"For a new node that still waits for its copies, the default is all offline partitions. Those of which no " +
+		"running node has data restart empty.\n\n" +
 		"After a crash, a node with package store serves a partition only once another replica confirms that its " +
 		"volume is not an old snapshot. This command also ends that wait.\n\n" +
 		"If every replica of a partition is damaged, name its primary and the partition. The primary then " +
@@ -241,9 +243,13 @@ func (*promoteCmd) Help() string {
 
 // Run promotes the node's replicas.
 func (c *promoteCmd) Run(e *env) error {
+	var elsewhere []string // the offline partitions that only other nodes have
 	isAffected := func(p httpjson.Partition) bool {
 		if len(c.Partitions) > 0 {
 			return slices.Contains(c.Partitions, p.ID)
+		}
+		if isOffline(p) && !isOfflineOn(p, c.Node) && len(p.Replicas) > 0 {
+			elsewhere = append(elsewhere, p.ID)
 		}
 		return isOfflineOn(p, c.Node) || (isOffline(p) && len(p.Replicas) == 0)
 	}
@@ -255,6 +261,10 @@ func (c *promoteCmd) Run(e *env) error {
 		if len(p.Replicas) == 0 {
 			safePrintf(e.stdout, "%s %s.\n", p.ID, restartsEmpty)
 		}
+	}
+	if len(elsewhere) > 0 {
+		safePrintf(e.stdout, "If %s is new and still waits for its copies, these partitions also resume, "+
+			"and are empty unless a running node has their data: %s.\n", c.Node, strings.Join(elsewhere, ", "))
 	}
 	if err := c.showWaits(e); err != nil {
 		safePrintf(e.stderr, "warning: it is unknown whether the node waits for another replica: %v\n", err)

@@ -78,6 +78,17 @@ func (t *Topology) IsLostDisk(p *Partition, nodeID string) bool {
 	return r != nil && p.HasFullerReplica(r) && n.Storage == StorageDurable && !n.HasTables
 }
 
+// promotingEmptyVersion is the first cluster version in which a node can be promoted without any data.
+const promotingEmptyVersion = 14
+
+// MayPromoteEmpty reports whether an operator may promote the node for the offline partition p, even if it has no data
+// of p. That ends the wait of a new node whose source is down. It excludes a member whose store has been emptied.
+func (t *Topology) MayPromoteEmpty(p *Partition, nodeID string) bool {
+	n := t.Node(nodeID)
+	return t.ClusterVersion >= promotingEmptyVersion && n != nil && n.StoreGeneration == 0 &&
+		(n.Newcomer || p.Replica(nodeID) != nil)
+}
+
 // OfflinePartitions returns the offline partitions, grouped by the nodes that can bring them back. The result
 // is empty if no partition is offline.
 func (t *Topology) OfflinePartitions() []OfflineGroup {

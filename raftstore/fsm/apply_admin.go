@@ -268,6 +268,7 @@ func (c PromoteReplica) apply(d *draft) Outcome {
 		return invalid("node " + c.Node + " is down: start it, or choose another node")
 	case c.Node != "" && !d.next.Node(c.Node).CanServe():
 		return invalid("the store of node " + c.Node + " is down: start it, or choose another node")
+	case d.next.MayPromoteEmpty(p, c.Node): // It needs no data.
 	case c.Node != "" && p.Replica(c.Node) == nil && len(p.Replicas) > 0:
 		return invalid("node " + c.Node + " holds no replica of the partition")
 	case c.Node != "" && p.Replica(c.Node) == nil && d.next.Node(c.Node).ForwardOnly:
@@ -284,11 +285,15 @@ func (c PromoteReplica) apply(d *draft) Outcome {
 	if c.Node == "" {
 		d.tryBringOnline(p, onlineOptions{skipWait: true})
 	} else {
-		if len(p.Replicas) == 0 {
-			// Every replica is lost, so the partition restarts empty.
+		if p.Replica(c.Node) == nil && d.bestByState(p, true) == nil {
+			// No running node has data, so the partition restarts empty.
 			addReplica(p, topology.Replica{Node: c.Node, State: topology.ReplicaLearner})
 		}
-		d.resume(p, d.newerOrSame(p, p.Replica(c.Node)))
+		chosen := p.Replica(c.Node)
+		if chosen == nil || d.next.IsLostDisk(p, c.Node) {
+			chosen = cmp.Or(d.bestByState(p, true), chosen) // Any running replica with data is better.
+		}
+		d.resume(p, d.newerOrSame(p, chosen))
 	}
 	d.cancelMoveIfInvalid(p)
 	return changed()

@@ -227,8 +227,8 @@ func (o *Operator) partition(partitionID string) (*topology.Partition, error) {
 
 // PromoteReplica makes a node the primary of offline partitions, even if its replicas are missing
 // writes (an unclean election). Without partitionIDs, it selects every offline partition that has a
-// replica on the node or no replica at all. For a listed partition that is online and has no intact
-// replica, it accepts the loss of the damaged keys, and of the state that a machine has lost.
+// replica on the node or no replica at all, and for a new node all of them. For a listed partition that is online
+// and has no intact replica, it accepts the loss of the damaged keys, and of the state that a machine has lost.
 // A running replica that is newer wins instead of the node. It also ends the wait of a primary for its witnesses.
 func (o *Operator) PromoteReplica(ctx context.Context, nodeID string, partitionIDs ...string) error {
 	o.awaitPositions(ctx)
@@ -240,7 +240,7 @@ func (o *Operator) PromoteReplica(ctx context.Context, nodeID string, partitionI
 	t := o.ownership.Topology()
 	for _, p := range t.Partitions {
 		_, offline := t.OfflineStatus(p)
-		promotable := offline && (p.Replica(nodeID) != nil || len(p.Replicas) == 0)
+		promotable := offline && (p.Replica(nodeID) != nil || len(p.Replicas) == 0 || t.MayPromoteEmpty(p, nodeID))
 		if (promotable && len(partitionIDs) == 0) ||
 			(slices.Contains(partitionIDs, p.ID) && !slices.Contains(resumed, p.ID)) {
 			discard := p.Primary != "" && p.NoIntactReplica()
