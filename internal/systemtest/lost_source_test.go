@@ -89,6 +89,23 @@ func TestReady_WaitsForALostSource(t *testing.T) {
 		r.expectWait(10 * time.Second)
 		r.Restart(successorNode)
 	}
+	restartAllBeforeKill := func(r *replacement) {
+		for voter := range sourceNode {
+			r.Restart(voter)
+			must(r.t, r.waitReady(voter, 30*time.Second))
+		}
+		killAndRestartSuccessor(r)
+	}
+	restartAllAfterKill := func(r *replacement) {
+		kill(r)
+		r.expectWait(10 * time.Second)
+		for voter := range sourceNode {
+			r.Restart(voter)
+			must(r.t, r.waitReady(voter, 30*time.Second))
+			r.expectWait(10 * time.Second)
+		}
+		r.Restart(successorNode)
+	}
 	for name, tc := range map[string]struct {
 		partitions, replicas int
 		hasTables            bool
@@ -101,6 +118,8 @@ func TestReady_WaitsForALostSource(t *testing.T) {
 		"it is cut off":            {4, 3, true, func(r *replacement) { r.Partition(sourceNode) }, remove},
 		"the new node restarts":    {4, 3, true, killAndRestartSuccessor, restart},
 		"the new node is promoted": {1, 3, true, kill, promote},
+		"all restart before":       {4, 3, false, restartAllBeforeKill, restart},
+		"all restart afterward":    {4, 3, false, restartAllAfterKill, restart},
 	} {
 		t.Run(name, func(t *testing.T) {
 			bubble.Test(t, func(t *testing.T) {
@@ -117,12 +136,54 @@ func TestReady_WaitsForALostSource(t *testing.T) {
 	}
 }
 
+// The new node has an unfinished copy of some partitions, and no replica of the others.
+func TestPromote_EndsTheWaitOfANewNode(t *testing.T) {
+	for name, tc := range map[string]struct {
+		replicas  int
+		hasTables bool
+	}{
+		"hooks": {3, false}, "hooks with one replica": {1, false},
+		"tables": {3, true}, "tables with one replica": {1, true},
+	} {
+		t.Run(name, func(t *testing.T) {
+			bubble.Test(t, func(t *testing.T) {
+				r := startReplacement(t, 16, tc.replicas, tc.hasTables)
+				time.Sleep(2 * time.Second)
+				r.Kill(sourceNode)
+				r.expectWait(10 * time.Second)
+				must(t, r.Node(0).Admin().PromoteReplica(t.Context(), nodeID(successorNode)))
+				must(t, r.waitReady(successorNode, 10*time.Second))
+				for _, p := range r.Node(0).Snapshot().Partitions {
+					if tc.replicas == 1 && p.Replica(nodeID(successorNode)) == nil {
+						continue // The node has not waited for it, so it keeps its data.
+					}
+					if p.Primary != nodeID(successorNode) || p.Losses != 1 {
+						t.Errorf("%s has the primary %q and %d losses, want the new node and 1",
+							p.ID, p.Primary, p.Losses)
+					}
+				}
+				r.copyTime.Store(0)
+				r.Restart(sourceNode)
+				must(t, r.waitReady(sourceNode, time.Minute))
+			})
+		})
+	}
+}
+
 // The source may be the next node to start, once the earlier ones are ready.
 func TestReady_DoesNotWaitForASourceThatItHasNotSeen(t *testing.T) {
 	for name, event := range map[string]func(*replacement) (node int){
 		"power failure": func(r *replacement) int {
 			r.Kill(0, 1, sourceNode, successorNode)
 			r.Restart(0, 1, successorNode)
+			return successorNode
+		},
+		"power failure with a silent host": func(r *replacement) int {
+			r.Kill(0, 1, sourceNode, successorNode)
+			r.Partition(sourceNode)
+			r.Restart(0, 1)
+			must(r.t, r.waitReady(0, 30*time.Second))
+			r.Restart(successorNode)
 			return successorNode
 		},
 		"later join": func(r *replacement) int {

@@ -70,13 +70,14 @@ func (r *Readiness) Observe(t *topology.Topology, self *topology.Node) {
 // recordAwaited remembers the partitions for which a node that has started empty waits in t. The checks cannot do that,
 // because they may not run before a source fails.
 func (r *Readiness) recordAwaited(t *topology.Topology, self *topology.Node) {
-	isNewOwner := self.Newcomer || (r.Identity.Incarnation() == 1 && !self.ForwardOnly)
-	isVolatile := self.Storage == topology.StorageVolatile
-	if r.wasReady.Load() || (!isNewOwner && !isVolatile && !hasEmptiedReplica(t, self.ID)) {
+	if r.wasReady.Load() {
 		return
 	}
+	isNewOwner := self.Newcomer || (r.Identity.Incarnation() == 1 && !self.ForwardOnly)
 	for _, p := range t.Partitions {
-		if p.Primary != "" && awaitsCopy(t, p, self.ID, isNewOwner) {
+		local := p.Replica(self.ID)
+		isEmpty := isNewOwner || self.Storage == topology.StorageVolatile || (local != nil && local.Emptied)
+		if isEmpty && p.Primary != "" && awaitsCopy(t, p, self.ID, isNewOwner) {
 			r.awaited.Store(p.ID, true)
 		}
 	}
@@ -187,16 +188,13 @@ func (r *Readiness) replicasCheck(peers *mesh.Directory, t *topology.Topology) c
 	check := ckhttp.Check{Name: "replicas_in_sync"}
 	switch {
 	case r.wasReady.Load(): // The check passes.
-	case !t.Bootstrapped():
+	case peers == nil || !t.Bootstrapped():
 		check.Detail = "the node has not loaded the partition map yet"
 	default:
 		// A new node may replace another one, but only in the roles that it accepts.
-		isNewNode := peers != nil && r.Identity.Incarnation() == 1
+		isNewNode := r.Identity.Incarnation() == 1
 		isNewOwner, isNewVoter := isNewNode && !r.Config.ForwardOnly, isNewNode && !r.Config.NonVoter
-		check.Detail = PendingReplicaWork(t, r.Config.NodeID, isNewOwner)
-		if check.Detail == "" && peers != nil {
-			check.Detail = r.describeLostSource(peers, t)
-		}
+		check.Detail = cmp.Or(PendingReplicaWork(t, r.Config.NodeID, isNewOwner), r.describeLostSource(peers, t))
 		if tables := r.Tables(); tables != nil {
 			check.Detail = cmp.Or(tables.ReadyObstacle(), check.Detail)
 		}
@@ -208,13 +206,6 @@ func (r *Readiness) replicasCheck(peers *mesh.Directory, t *topology.Topology) c
 	return check
 }
 
-func hasEmptiedReplica(t *topology.Topology, nodeID string) bool {
-	return slices.ContainsFunc(t.Partitions, func(p *topology.Partition) bool {
-		r := p.Replica(nodeID)
-		return r != nil && r.Emptied
-	})
-}
-
 // describeLostSource extends the wait of a node that has started empty, while a partition that it was waiting for is
 // offline. PendingReplicaWork ignores such a partition.
 //
@@ -223,13 +214,14 @@ func hasEmptiedReplica(t *topology.Topology, nodeID string) bool {
 // for a node that it has never seen: after a power failure, that node may be the next to start.
 func (r *Readiness) describeLostSource(peers *mesh.Directory, t *topology.Topology) string {
 	self := t.Node(r.Config.NodeID)
-	isRestarted := self != nil && r.Identity.Incarnation() > 1
+	// A node that has lost its data in a restart is also a newcomer, but may be an old member.
+	isRestarted := self != nil && self.Newcomer && self.StoreGeneration == 0 && r.Identity.Incarnation() > 1
 	for _, p := range t.Partitions {
 		_, wasAwaited := r.awaited.Load(p.ID)
 		status, _ := t.OfflineStatus(p)
 		for _, id := range status.AwaitedNodes {
 			_, isSeen := peers.Gossip.Member(t.Node(id).UUID)
-			if (wasAwaited && isSeen) || (isRestarted && wasLostBeforeRestart(t, self, t.Node(id))) {
+			if (wasAwaited && isSeen) || (isRestarted && wasLostBeforeRestart(t, self, t.Node(id), peers.Store)) {
 				return fmt.Sprintf("%s is offline, and cannot be copied: bring back %s with its data, or "+
 					"accept the loss with promote or remove --force, as clusterkit status advises", p.ID, id)
 			}
@@ -239,12 +231,12 @@ func (r *Readiness) describeLostSource(peers *mesh.Directory, t *topology.Topolo
 }
 
 // wasLostBeforeRestart reports whether source has failed since the new node self first joined, so that an earlier
-// process of self has seen it. Some node must have run all that time, which rules out a power failure. A node that has
-// lost its data in a restart is also a newcomer, but may be an old member.
-func wasLostBeforeRestart(t *topology.Topology, self, source *topology.Node) bool {
+// process of self has seen it. To rule out a power failure, that process must have logged the failure, or some node
+// must have run all that time.
+func wasLostBeforeRestart(t *topology.Topology, self, source *topology.Node, log *raftstore.Store) bool {
 	hasKeptRunning := func(n *topology.Node) bool { return t.Active(n.ID) && n.StateIndex < self.JoinIndex }
-	return self.Newcomer && self.Storage == topology.StorageDurable && self.StoreGeneration == 0 &&
-		source.StateIndex > self.JoinIndex && slices.ContainsFunc(t.Nodes, hasKeptRunning)
+	return self.Storage == topology.StorageDurable && source.StateIndex > self.JoinIndex &&
+		(source.StateIndex <= log.StartIndex || slices.ContainsFunc(t.Nodes, hasKeptRunning))
 }
 
 // servedCheck fails while this node may serve no partition. Offline partitions appear in the
@@ -295,9 +287,14 @@ func PendingReplicaWork(t *topology.Topology, nodeID string, isNewOwner bool) st
 }
 
 // awaitsCopy reports whether a starting node waits for a copy of p, to itself or to another node.
+//
+// It also waits for a copy that has failed, even if another node has replaced it, because a rollout must stop at a
+// build that cannot copy. But if the copy fails on several nodes, the source is more likely at fault.
 func awaitsCopy(t *topology.Topology, p *topology.Partition, nodeID string, isNewOwner bool) bool {
 	local := p.Replica(nodeID)
-	return (local != nil && local.NeedsCopy() && !local.CopyFailed()) || (isNewOwner && t.LacksRedundancy(p))
+	failsElsewhere := func(r topology.Replica) bool { return r.CopyFailed() && r.Node != nodeID }
+	isExcused := local != nil && local.CopyFailed() && slices.ContainsFunc(p.Replicas, failsElsewhere)
+	return (local != nil && local.NeedsCopy() && !isExcused) || (isNewOwner && t.LacksRedundancy(p))
 }
 
 // allNodesMustCatchUp reports whether all partitions accept writes, but each active node with replicas has one that
