@@ -18,12 +18,8 @@ import (
 	"github.com/skshohagmiah/clusterkit/raftstore/propose"
 )
 
-const (
-	// maxPositionReads limits the concurrent calls of OnPosition, each of which may need a database connection.
-	maxPositionReads = 16
-	// positionBatchDelay is how long a result of OnPosition waits for slower calls. The next report repeats those.
-	positionBatchDelay = 250 * time.Millisecond
-)
+// maxPositionReads limits the concurrent calls of OnPosition, each of which may need a database connection.
+const maxPositionReads = 16
 
 // Positions provides the positions of the tables or of the application's data. A program cannot have both, because
 // each could be newest on another replica. It is safe for concurrent use.
@@ -61,68 +57,81 @@ func (s *Positions) Read(ctx context.Context, partition int) (topology.Position,
 	}
 }
 
-// collect returns the positions that t requests from the node, by partition index. It requires IsSet. It omits the
-// partitions whose position it cannot read, and returns the last such fault.
-func (s *Positions) collect(
-	ctx context.Context, t *topology.Topology, nodeID string,
-) (_ map[int]fsm.PositionReport, fault error) {
-	tablesCtx, cancel := context.WithTimeout(ctx, membership.RegistrationTimeout) // Callback may take longer.
-	defer cancel()
-	ctx, endRound := context.WithCancel(ctx)
-	defer endRound()
-	var reads sync.WaitGroup
-	var mu sync.Mutex // guards reports and fault
-	reports, slots := make(map[int]fsm.PositionReport), make(chan struct{}, maxPositionReads)
-	start := time.Now()
-	for i, p := range t.Partitions {
-		if !p.NeedsPosition(nodeID) || ctx.Err() != nil {
-			continue
-		}
-		slots <- struct{}{}
-		reads.Go(func() {
-			defer func() { <-slots }()
-			position := fsm.PositionReport{Epoch: p.Epoch}
-			var err error
-			if s.Tables != nil {
-				position.Last, position.Committed, err = s.Tables.Position(tablesCtx, i, t.Version)
-			} else if position.Last, err = s.Read(ctx, i); err == nil {
-				time.AfterFunc(positionBatchDelay, endRound)
-			}
-			mu.Lock()
-			defer mu.Unlock()
-			if err == nil {
-				reports[i] = position
-			} else if ctx.Err() == nil || time.Since(start) > time.Second { // Cutting a call short is no fault.
-				fault = err
-			}
-		})
-	}
-	reads.Wait()
-	return reports, fault
+// reading is an attempt to read the position of one partition.
+type reading struct {
+	partition int
+	report    fsm.PositionReport
+	err       error
 }
 
-// ReportPositions proposes the log positions that t requests from this node. It stops waiting for OnPosition when the
-// cluster does, so that a call that hangs affects neither later reports nor a registration.
-func (r *Reporter) ReportPositions(ctx context.Context, t *topology.Topology) {
-	requestCtx, endRequest := context.WithCancel(ctx)
-	var watcher sync.WaitGroup
-	watcher.Go(func() {
-		defer endRequest()
-		_ = r.Ownership.WaitUntil(requestCtx, func() (bool, error) {
-			return !r.Positions.IsRequested(r.Ownership.Topology(), r.Self.ID), nil
-		})
-	})
-	reports, err := r.Positions.collect(requestCtx, t, r.Self.ID)
-	endRequest()
-	watcher.Wait()
-	if err != nil && ctx.Err() == nil {
-		r.Logger.Error("reading the position of a replica failed; retrying", "error", err)
+// read reads the position that t requests for partition i, once one of the slots is free. It requires IsSet.
+func (s *Positions) read(ctx context.Context, t *topology.Topology, i int, slots chan struct{}) reading {
+	tablesCtx, cancel := context.WithTimeout(ctx, membership.RegistrationTimeout) // Callback may take longer.
+	defer cancel()
+	slots <- struct{}{}
+	defer func() { <-slots }()
+	r := reading{partition: i, report: fsm.PositionReport{Epoch: t.Partitions[i].Epoch}, err: ctx.Err()}
+	if r.err == nil && s.Tables != nil {
+		r.report.Last, r.report.Committed, r.err = s.Tables.Position(tablesCtx, i, t.Version)
+	} else if r.err == nil {
+		r.report.Last, r.err = s.Read(ctx, i)
+	}
+	return r
+}
+
+// ReportPositions reads the log positions that the cluster requests from this node, and proposes each as soon as it
+// can. It returns when no read is running. It stops waiting for a call of OnPosition only when the cluster does, so a
+// slow call still counts, and one that hangs does not delay the other partitions.
+func (r *Reporter) ReportPositions(ctx context.Context) {
+	var reads sync.WaitGroup
+	defer reads.Wait()
+	running := make(map[int]context.CancelFunc) // by partition index
+	results, slots := make(chan reading, len(r.Ownership.Topology().Partitions)), make(chan struct{}, maxPositionReads)
+	for isFirst := true; isFirst || len(running) > 0; isFirst = false {
+		t := r.Ownership.Topology()
+		mayReport := ctx.Err() == nil && membership.IsRegistered(t, r.Self) // If not, the caller must register first.
+		for i, p := range t.Partitions {
+			if isRequested := mayReport && p.NeedsPosition(r.Self.ID); isRequested && running[i] == nil {
+				readCtx, cancel := context.WithCancel(ctx)
+				running[i] = cancel
+				reads.Go(func() { results <- r.Positions.read(readCtx, t, i, slots) })
+			} else if !isRequested && running[i] != nil {
+				running[i]()
+			}
+		}
+		select {
+		case <-time.After(membership.RetryInterval): // The requests may have changed.
+		case first := <-results:
+			batch := []reading{first}
+			for range len(results) {
+				batch = append(batch, <-results)
+			}
+			r.proposePositions(ctx, batch, running)
+		}
+	}
+}
+
+// proposePositions removes a batch from running, proposes the readings that have succeeded, and logs the last error.
+func (r *Reporter) proposePositions(ctx context.Context, batch []reading, running map[int]context.CancelFunc) {
+	var fault error
+	reports := make(map[int]fsm.PositionReport)
+	for _, result := range batch {
+		running[result.partition]()
+		delete(running, result.partition)
+		if result.err == nil {
+			reports[result.partition] = result.report
+		} else {
+			fault = result.err
+		}
+	}
+	if fault != nil && ctx.Err() == nil {
+		r.Logger.Error("reading the position of a replica failed; retrying", "error", fault)
 	}
 	if len(reports) == 0 {
 		wakeup.Sleep(ctx, membership.RetryInterval)
 		return
 	}
-	r.logUnmatchedWrites(t, reports)
+	r.logUnmatchedWrites(r.Ownership.Topology(), reports)
 	ctx, cancel := context.WithTimeout(ctx, membership.RegistrationTimeout)
 	defer cancel()
 	result, err := r.Proposer.Propose(ctx, fsm.ReportPositions{
@@ -132,7 +141,7 @@ func (r *Reporter) ReportPositions(ctx context.Context, t *topology.Topology) {
 		err = r.Ownership.WaitVersion(ctx, result.Index)
 	}
 	if err != nil || !result.Changed() {
-		// Either t is stale or there is no leader. Pause so that the caller does not spin.
+		// Either the request is stale or there is no leader. Pause so that the caller does not spin.
 		wakeup.Sleep(ctx, propose.RetryInterval)
 	}
 }

@@ -6,7 +6,7 @@ import (
 	"github.com/skshohagmiah/clusterkit/internal/topology"
 )
 
-func TestPositions_OmitsAPartitionWhoseCallbackPanics(t *testing.T) {
+func TestPositions_PanicAffectsOnlyItsPartition(t *testing.T) {
 	var source Positions
 	position := func(partition int) (epoch, sequence uint64) {
 		if partition == 0 {
@@ -19,8 +19,11 @@ func TestPositions_OmitsAPartitionWhoseCallbackPanics(t *testing.T) {
 		{Node: "a", State: topology.ReplicaInSync}, {Node: "b", State: topology.ReplicaInSync},
 	}}
 	view := &topology.Topology{Partitions: []*topology.Partition{offline, offline}}
-	positions, err := source.collect(t.Context(), view, "a")
-	if err == nil || len(positions) != 1 || positions[1].Last.Sequence != 2 {
-		t.Errorf("got %v, %v; want the position of partition 1 and the panic", positions, err)
+	slots := make(chan struct{}, 1)
+	if got := source.read(t.Context(), view, 0, slots); got.err == nil {
+		t.Errorf("got %v for partition 0, want the panic", got)
+	}
+	if got := source.read(t.Context(), view, 1, slots); got.err != nil || got.report.Last.Sequence != 2 {
+		t.Errorf("got %v for partition 1, want its position", got)
 	}
 }

@@ -219,6 +219,7 @@ func TestFailoverPosition_BalancingLetsTheOthersCatchUp(t *testing.T) {
 func TestFailoverPosition_WaitsALimitedTime(t *testing.T) {
 	t.Parallel()
 	var panicked atomic.Bool
+	var connection chan struct{} // held by one call at a time
 	for name, tc := range map[string]struct {
 		partitions int
 		answer     func(c *streamingCluster, partition int) // of the node that is ahead
@@ -230,6 +231,14 @@ func TestFailoverPosition_WaitsALimitedTime(t *testing.T) {
 		"many slow calls": {128, func(*streamingCluster, int) { time.Sleep(time.Second / 5) }, true, time.Second},
 		"hangs":           {16, (*streamingCluster).hang, false, 4 * time.Second},
 		"panics":          {16, func(*streamingCluster, int) { panic("no position") }, false, 4 * time.Second},
+		"uneven calls": {16, func(_ *streamingCluster, partition int) {
+			time.Sleep(time.Duration(partition%8+1) * 300 * time.Millisecond)
+		}, true, 3 * time.Second},
+		"one call at a time": {64, func(*streamingCluster, int) {
+			connection <- struct{}{}
+			time.Sleep(100 * time.Millisecond)
+			<-connection
+		}, true, 3 * time.Second},
 		"panics once": {16, func(*streamingCluster, int) {
 			if !panicked.Swap(true) {
 				panic("no position")
@@ -239,6 +248,7 @@ func TestFailoverPosition_WaitsALimitedTime(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			bubble.Test(t, func(t *testing.T) {
 				panicked.Store(false)
+				connection = make(chan struct{}, 1)
 				c := newStreamingCluster(t, 3, tc.partitions, false)
 				c.onPosition(c.ahead, func(partition int) { tc.answer(c, partition) })
 				c.Kill(c.victim)
