@@ -35,11 +35,11 @@ import (
 // own, from a build that had none. A volatile store promises to keep nothing, so it passes in any case.
 
 const (
-	// searchTimeout limits one search for rows. It is long, because a slow Save must not keep a node out for ever.
+	// searchTimeout limits one search for rows. It is long, because a slow Save must not keep a node out forever.
 	searchTimeout = 5 * time.Minute
-	// memberPatience is how long a new cluster waits for an initial member that has not started. A majority must
+	// memberTimeout is how long a new cluster waits for an initial member that has not started. A majority must
 	// suffice in the end. If that member has rows, it later refuses to join, and keeps them.
-	memberPatience = 15 * time.Second
+	memberTimeout = 15 * time.Second
 )
 
 // The values of ckhttp.JoinInfo.Database.
@@ -67,8 +67,8 @@ type admission struct {
 	done chan struct{}
 	// database is what the node tells other initial members; see Store.describeDatabase.
 	database atomic.Pointer[string]
-	// patienceEnds is zero until the node could first have created a cluster. Only Admit uses it.
-	patienceEnds time.Time
+	// memberDeadline is zero until the node could first have created a cluster. Only Admit uses it.
+	memberDeadline time.Time
 }
 
 func (a *admission) isDone() bool {
@@ -89,10 +89,10 @@ func (a attachment) Admit(ctx context.Context, clusterID string, partitions int,
 	if partitions > 0 {
 		err = a.checkDatabase(ctx, clusterID, partitions)
 	} else if err = a.checkForNewCluster(ctx); err == nil && ask != nil {
-		if a.admission.patienceEnds.IsZero() {
-			a.admission.patienceEnds = time.Now().Add(memberPatience)
+		if a.admission.memberDeadline.IsZero() {
+			a.admission.memberDeadline = time.Now().Add(memberTimeout)
 		}
-		err = checkMembers(ask(), time.Now().Before(a.admission.patienceEnds))
+		err = checkMembers(ask(), time.Now().Before(a.admission.memberDeadline))
 	}
 	if err == nil {
 		err = a.takeDatabase(clusterID)
@@ -183,7 +183,7 @@ func checkMembers(members map[string]ckhttp.JoinInfo, awaitsSilent bool) (err er
 	return err
 }
 
-// awaitAdmission returns false if ctx ends first. Meanwhile it finds out what to tell the other initial members.
+// awaitAdmission returns false if ctx ends first. In the meantime it finds out what to tell the other initial members.
 func (s *Store) awaitAdmission(ctx context.Context) bool {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
