@@ -5,8 +5,8 @@
 // second of a failover, and then works again. No operator needs to know. But if its database is down and it still fails
 // 2 s after the first time, the node commits a [topology.ServiceProblem], so that every node shows it.
 //
-// A streak is a problem once it has three failures and has lasted two seconds. What ends one is up to its user, such as [Run].
-// Callers pass the time, so the rules are deterministic.
+// A streak is a problem once it has three failures and has lasted two seconds. What ends one is up to its user, such as
+// [Run]. Callers pass the time, so the rules are deterministic.
 package failures
 
 import (

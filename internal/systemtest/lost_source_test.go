@@ -137,7 +137,7 @@ func TestReady_WaitsForALostSource(t *testing.T) {
 }
 
 // The new node has an unfinished copy of some partitions, and no replica of the others.
-func TestPromote_EndsTheWaitOfANewNode(t *testing.T) {
+func TestPromote_EndsTheWaitOfTheNewNode(t *testing.T) {
 	for name, tc := range map[string]struct {
 		replicas  int
 		hasTables bool

@@ -158,6 +158,14 @@ var storeMutations = []mutation{
 		test: "internal/systemtest.TestReady_DoesNotWaitForASourceThatItHasNotSeen", symptom: anyFailure,
 	},
 	{
+		defect: "a build that cannot copy becomes ready",
+		edits: []edit{{
+			"internal/status/lifecycle/ready.go", " && slices.ContainsFunc(p.Replicas, failsElsewhere)",
+			" && failsElsewhere != nil",
+		}},
+		test: "internal/systemtest.TestReady_WaitsWhileTheCopiesOfACanaryFail", symptom: anyFailure,
+	},
+	{
 		defect: "a failover ignores OnPosition",
 		edits: []edit{{
 			"raftstore/fsm/failover.go", "opts.skipWait || !d.awaitsSuccessors(p, p.FormerPrimary)", "true",
