@@ -37,24 +37,34 @@ func (s *Store) Read(ctx context.Context, key string, read func(partition int) e
 		if err := s.checkNotRestoring(); err != nil {
 			return err
 		}
-		readErr := read(p.Index) // An error such as "not found" is a result too.
-		if in := (ownership.Token{Partition: p.Index, Epoch: p.Epoch}); !s.hints.isSettled(in, key) {
-			return cmp.Or(s.awaitSettled(ctx, in, key), readErr)
+		in := ownership.Token{Partition: p.Index, Epoch: p.Epoch}
+		for isFirst := true; ; isFirst = false {
+			readErr := read(p.Index) // An error such as "not found" is a result too.
+			if s.hints.isSettled(in, key) {
+				return readErr
+			}
+			r := reader{key: key}
+			// A resend may have stored the change in this node's backend for the first time.
+			if err := s.awaitReader(ctx, in, &r); err != nil || !isFirst || !r.hasMetFailure {
+				return cmp.Or(err, readErr)
+			}
 		}
-		return readErr
 	})
 }
 
 // awaitSettled returns nil once a failover keeps whatever the caller has read of a key, or a later value. It does not
 // wait for the writes that begin after it, so a busy key starves no reader.
 func (s *Store) awaitSettled(ctx context.Context, in ownership.Token, key string) error {
+	return s.awaitReader(ctx, in, &reader{key: key})
+}
+
+func (s *Store) awaitReader(ctx context.Context, in ownership.Token, r *reader) error {
 	waitCtx, cancel := context.WithTimeoutCause(ctx, settleTimeout, errUnconfirmed)
 	defer cancel()
 	defer context.AfterFunc(s.lifetime, cancel)()
-	r := reader{key: key}
 	for {
 		s.mu.Lock()
-		changed, err := s.examineLocked(&r, in)
+		changed, err := s.examineLocked(r, in)
 		s.mu.Unlock()
 		switch {
 		case changed == nil && err == nil:
@@ -80,6 +90,7 @@ type reader struct {
 	awaited *unsettledKey // nil until the reader has found one
 	// settlements and resends are the counts of awaited at that time.
 	settlements, resends int
+	hasMetFailure        bool // the key has had a failed change
 }
 
 // examineLocked returns a channel for which the reader must wait, or else its result. The caller holds s.mu.
@@ -106,6 +117,7 @@ func (s *Store) examineLocked(r *reader, in ownership.Token) (changed <-chan str
 	if k.resendsEnded > r.resends && k.resendErr != nil { // An earlier attempt may have met a fault that has ended.
 		return nil, k.resendErr
 	}
+	r.hasMetFailure = r.hasMetFailure || k.last != nil
 	if k.last != nil && k.resendsEnded == k.resendsBegun {
 		s.beginResendLocked(k)
 	}

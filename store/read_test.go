@@ -389,3 +389,15 @@ func TestRead_OfAFailedWriteSurvivesASplit(t *testing.T) {
 		}
 	})
 }
+
+func TestRead_ReturnsTheChangeThatItCompletes(t *testing.T) {
+	run(t, setup{}, func(_ *testing.T, l *lab) {
+		key := l.keyIn(0, "order")
+		l.mustWrite(key, "open")
+		primary, _ := l.roles(0)
+		repair := l.breakDatabases((*database).refuseChanges, primary)
+		l.mustFailWrite(key, "paid")
+		repair()
+		l.mustRead(key, "paid")
+	})
+}

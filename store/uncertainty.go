@@ -264,7 +264,7 @@ func (s *Store) clearFollower(t *term, u *uncertainty, nodeID string, lacked map
 	if u.inherited != nil {
 		u.cleared = append(u.cleared, nodeID)
 	}
-	if u.hasServed {
+	if u.hasServed && len(lacked) > 0 {
 		s.goroutines.Go(func() { s.resendAll(t, lacked) })
 	}
 	return true
@@ -272,6 +272,18 @@ func (s *Store) clearFollower(t *term, u *uncertainty, nodeID string, lacked map
 
 // resendAll settles the keys that a follower lacks. Reads may have returned them while it was out or silent.
 func (s *Store) resendAll(t *term, lacked map[string]Change) {
+	// Below the minimum, a resend would make a replica copy that is about to return.
+	err := s.ownership.WaitUntil(s.lifetime, func() (bool, error) {
+		known := s.ownership.Topology()
+		p := known.Partitions[t.partition]
+		if p.Epoch != t.epoch {
+			return false, errNoLongerPrimary
+		}
+		return !known.LacksMinimum(p), nil
+	})
+	if err != nil {
+		return
+	}
 	var resends errgroup.Group
 	resends.SetLimit(maxConcurrentRepeats)
 	for key := range lacked {
