@@ -155,6 +155,7 @@ func (s *Store) inherit(state savedState) {
 		p.progress = progress{isKnown: true, complete: saved.Complete, newest: saved.Newest, unsureIn: saved.UnsureIn}
 		p.isAssumed = false
 	}
+	s.failedKeys = state.FailedKeys
 	if len(state.Replicas) > 0 { // Otherwise another process may have split the partitions since.
 		s.history.inherit(state.Tail, state.TailChecksum)
 	}
@@ -172,6 +173,7 @@ func (s *Store) stateWith(progressOf func(*partition) progress) savedState {
 	if s.isRegisteredIn(s.ownership.Topology()) {
 		state.Incarnation = s.host.Incarnation()
 	}
+	state.FailedKeys = s.failedKeysLocked()
 	for index, p := range s.partitions {
 		if have := progressOf(p); have.isKnown {
 			state.Replicas[index] = savedProgress{Complete: have.complete, Newest: have.newest, UnsureIn: have.unsureIn}

@@ -247,6 +247,7 @@ func (s *Store) loadPartition(ctx context.Context, index int, from io.Reader) er
 func (s *Store) eraseProgress(ctx context.Context, index int) error {
 	p := s.lockPartition(index)
 	s.giveUpLocked(p)
+	delete(s.failedKeys, index)
 	if p.term != nil { // A restore replaces the data, so no read may resend an earlier change.
 		s.publishLocked(s.beginTermLocked(p, p.term.epoch))
 	}

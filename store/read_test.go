@@ -353,6 +353,7 @@ func TestRead_OfMoreFailedWritesThanThePrimaryKeeps(t *testing.T) {
 		}
 		l.mustRead(other, "open")
 		var writer sync.WaitGroup
+		defer writer.Wait()
 		writer.Go(func() {
 			time.Sleep(2 * time.Second)
 			_ = l.write(l.keyIn(0, "0-"), value) // It shows that the fault persists.

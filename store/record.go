@@ -37,6 +37,8 @@ type savedState struct {
 	Generation uint64
 	// HasStopped is true after a clean stop. A snapshot of a running node's volume looks like a crash instead.
 	HasStopped bool `json:",omitempty"`
+	// FailedKeys has keys whose last write has failed, by partition. They may be outdated, so they only delay reads.
+	FailedKeys map[int][][]byte `json:",omitempty"`
 	// Tail has the last entries of the history after a clean stop. A primary finds there what its followers lack.
 	Tail         []byte `json:",omitempty"`
 	TailChecksum uint32 `json:",omitempty"`

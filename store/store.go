@@ -156,6 +156,8 @@ type Store struct {
 	failedBytes int
 	// unsettledBytes and looseBytes are the same for the last changes of unsettled keys, and for loose changes.
 	unsettledBytes, looseBytes int
+	// failedKeys has savedState.FailedKeys of the last process, for each replica until it copies or is promoted.
+	failedKeys map[int][][]byte
 
 	incoming map[int]*incomingPartition // the latest restore of each partition; mu guards it
 

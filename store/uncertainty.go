@@ -20,8 +20,8 @@ import (
 // Uncertainty
 //
 // Sometimes a primary cannot resend the changes that its followers may lack: until they have told it their progress at
-// the start of its epoch, or after more failed writes than it can keep. The keys are then uncertain, and their reads
-// wait until each follower has cleared that up, is out, or has returned from there.
+// the start of its epoch, after more failed writes than it can keep, or if a crash has left only their keys. The keys
+// are then uncertain, and their reads wait until each follower has cleared that up, is out, or has returned from there.
 //
 // That wait is short, and takes no follower out. The partition may need the follower, and a copy can take minutes.
 
@@ -130,7 +130,12 @@ func (s *Store) inheritLocked(p *partition, epoch uint64) {
 		s.beginUncertaintyLocked(t, &uncertainty{
 			inherited: in, written: make(map[string]struct{}), deadline: time.Now().Add(answerTimeout),
 		})
+	} else {
+		for _, key := range s.failedKeys[p.index] {
+			s.markUncertainLocked(t, string(key))
+		}
 	}
+	delete(s.failedKeys, p.index)
 	s.dropLooseLocked(p)
 	s.publishLocked(t)
 }

@@ -8,6 +8,7 @@ import (
 
 	"github.com/skshohagmiah/clusterkit/hooks/ownership"
 	"github.com/skshohagmiah/clusterkit/internal/topology"
+	"github.com/skshohagmiah/clusterkit/internal/util/wakeup"
 )
 
 // Unsettled keys
@@ -22,6 +23,8 @@ import (
 const (
 	// maxUnsettledBytes limits the memory of the changes that a node keeps for resends. Any further key is uncertain.
 	maxUnsettledBytes = 16 << 20
+	// maxFailedKeyBytes limits the keys of failed writes in DataDir.
+	maxFailedKeyBytes = 64 << 10
 	// hintSlots is large enough that few reads share a slot with a write in flight.
 	hintSlots = 1 << 14
 )
@@ -44,6 +47,32 @@ type unsettledKey struct {
 	resendsBegun, resendsEnded int
 	resendErr                  error // of the last that has ended
 	changed                    event
+}
+
+// failedKeysLocked returns savedState.FailedKeys for the next process. The caller holds s.mu.
+func (s *Store) failedKeysLocked() map[int][][]byte {
+	keys, room := make(map[int][][]byte), maxFailedKeyBytes
+	add := func(index int, key []byte) {
+		if room -= len(key); room >= 0 {
+			keys[index] = append(keys[index], key)
+		}
+	}
+	for index, inherited := range s.failedKeys {
+		for _, key := range inherited {
+			add(index, key)
+		}
+	}
+	for index, p := range s.partitions {
+		if p.term == nil {
+			continue
+		}
+		for key, k := range p.term.keys {
+			if k.last != nil {
+				add(index, []byte(key))
+			}
+		}
+	}
+	return keys
 }
 
 // event wakes all who wait for the next change of something. Store.mu guards it. The zero value is ready to use.
@@ -151,6 +180,7 @@ func (s *Store) dropLastLocked(k *unsettledKey) {
 	if k.last != nil {
 		s.unsettledBytes -= k.last.size()
 		k.last = nil
+		wakeup.Signal(s.changed)
 	}
 }
 
@@ -165,6 +195,7 @@ func (s *Store) keepLocked(t *term, change Change) bool {
 	}
 	s.unsettleLocked(t, change.Key).last = last
 	s.unsettledBytes += last.size()
+	wakeup.Signal(s.changed) // See failedKeysLocked.
 	return true
 }
 

@@ -101,6 +101,11 @@ var storeMutations = []mutation{
 		test:   "store.TestRead_OfAFailedWriteSurvivesARestartOfAllNodes", symptom: anyFailure,
 	},
 	{
+		defect: "a crash makes the primary forget that a write has failed",
+		edits:  []edit{{"store/lifecycle.go", "s.failedKeys = state.FailedKeys", ""}},
+		test:   "store.TestRead_OfAFailedWriteWaitsBrieflyAfterACrash", symptom: anyFailure,
+	},
+	{
 		defect: "a read cannot complete a write while the partition lacks its minimum",
 		edits:  []edit{{"store/read.go", "ctx = ownership.IgnoreMinimum(ctx)", ""}},
 		test:   "store.TestRead_AfterAFailoverReplicatesWhatTheOtherFollowerLacks", symptom: anyFailure,
