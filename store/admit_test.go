@@ -227,7 +227,9 @@ func TestAdmit_FirstNodeImportsItsRowsEvenIfOthersStartWithIt(t *testing.T) {
 
 func TestAdmit_JoiningNodeKeepsRowsThatItsClusterHasNotWritten(t *testing.T) {
 	for text, bookmark := range map[string]string{
-		"no cluster has written": "", "to import the rows, start": "ID.7", "bookmark of a cluster": "ID.7.0123456789abcdef",
+		"no cluster has written":    "",
+		"to import the rows, start": "ID.7",
+		"bookmark of a cluster":     "ID.7.0123456789abcdef",
 	} {
 		t.Run(text, func(t *testing.T) {
 			run(t, setup{}, func(t *testing.T, l *lab) {
@@ -309,7 +311,8 @@ func TestAdmit_DurableStoreNeedsABookmarkAndKeepsItsRowsWhenItAddsOne(t *testing
 
 		deploy(false, store.Options{})
 		for _, node := range []int{0, 3} { // a member, and a new node
-			if err := l.Start(node); !errors.Is(err, clusterkit.ErrInvalid) || !strings.Contains(err.Error(), "Bookmarker") {
+			err := l.Start(node)
+			if !errors.Is(err, clusterkit.ErrInvalid) || !strings.Contains(err.Error(), "Bookmarker") {
 				t.Errorf("node-%d without a bookmark: got %v, want ErrInvalid with the fix", node, err)
 			}
 			l.Kill(node)

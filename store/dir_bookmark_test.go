@@ -20,7 +20,8 @@ func TestInDataDir_OldVolumeLoses(t *testing.T) {
 				// Nothing proves that the others are complete. If the old node was elected, an operator must choose.
 				time.Sleep(time.Minute)
 				if !l.isSettled() {
-					if err := l.Node(old).Admin().PromoteReplica(t.Context(), fmt.Sprint("node-", (old+1)%3)); err != nil {
+					sound := fmt.Sprint("node-", (old+1)%3)
+					if err := l.Node(old).Admin().PromoteReplica(t.Context(), sound); err != nil {
 						t.Fatal(err)
 					}
 				}

@@ -19,6 +19,6 @@
 // No acknowledged write is lost while one in-sync replica keeps its data. But the package keeps no log, so a
 // write that has failed may be on only some replicas. The primary then lets each follower that differs catch up or
 // copy, as soon as the partition can spare it. A failed write can vanish until then, but not once [Store.Read] has
-// returned it, unless all replicas have crashed during the write. If that is too weak, or a rule spans several keys,
+// returned it, unless the primary has crashed since the write. If that is too weak, or a rule spans several keys,
 // use package replica/statemachine.
 package store

@@ -26,7 +26,7 @@ type headerSamples [2][]byte
 // next partition, whose number is about as long.
 //
 // Suppose that the samples are {"partition":16,"total":0} and {"partition":17,"total":0}. Then any partition matches,
-// but no other total. If more than numbers varies, a short output must be no longer, and a page must be almost the same.
+// but no other total. If more than numbers varies, a short output must be no longer, and a page almost the same.
 func (s headerSamples) match(output, next []byte) bool {
 	first, last := parseText(s[0]), parseText(s[1])
 	if got := parseText(output); got.hasShapeOf(first) && got.hasShapeOf(last) {

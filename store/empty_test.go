@@ -153,7 +153,8 @@ func TestIsEmpty_WithUnusualBackends(t *testing.T) {
 		"an array with a constant header": {formatted{format: sixteen(saveFormats["constant"])}, true, nil},
 		"an array with the index":         {formatted{format: sixteen(saveFormats["totals"])}, true, nil},
 		"an array with a total": {
-			formatted{format: sixteen(saveFormats["totals"]), rows: map[int]map[string]string{5: {"a": "b"}}}, false, nil,
+			formatted{format: sixteen(saveFormats["totals"]), rows: map[int]map[string]string{5: {"a": "b"}}},
+			false, nil,
 		},
 		"an array with a varying header": {formatted{format: sixteen(saveFormats["nonce"])}, false, nil},
 	} {

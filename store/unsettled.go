@@ -103,7 +103,7 @@ type hints struct {
 
 var keySeed = maphash.MakeSeed()
 
-func slotOf(key string, slots int) uint64 { return maphash.String(keySeed, key) % uint64(slots) } //#nosec G115
+func slotOf(key string, slots uint64) uint64 { return maphash.String(keySeed, key) % slots }
 
 // isSettled may miss that a key is settled. A key that becomes uncertain leaves its slot last, so the order matters.
 func (h *hints) isSettled(in ownership.Token, key string) bool {

@@ -219,7 +219,7 @@ type promoteCmd struct {
 	apiClient
 	dryRunFlag
 	Node       string   `arg:"" help:"ID of the node to promote."`
-	Partitions []string `arg:"" optional:"" placeholder:"PARTITION" help:"Partitions to promote, such as partition-3. Default: all offline partitions that have a replica on the node, or none at all. The latter restart empty."`
+	Partitions []string `arg:"" optional:"" placeholder:"PARTITION" help:"Partitions to promote, such as partition-3. Default: all offline partitions that have a replica on the node, or none at all, or for which a new node waits. Those without a running replica restart empty."`
 }
 
 // Help implements kong.HelpProvider.
