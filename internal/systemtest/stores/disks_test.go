@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/skshohagmiah/clusterkit"
+	"github.com/skshohagmiah/clusterkit/internal/attach"
 	"github.com/skshohagmiah/clusterkit/internal/topology"
 )
 
@@ -63,6 +64,10 @@ func (in *injector) takeSnapshot(rng *rand.Rand) volume {
 	}
 	synctest.Wait() // Nothing else runs until this goroutine waits again, so the copy is atomic.
 	in.notef("a snapshot has the volume of %s", nodeID(i))
+	return in.copyVolume(i)
+}
+
+func (in *injector) copyVolume(i int) volume {
 	v := volume{node: i, dir: in.t.TempDir(), database: in.databases[i].dump(), at: in.elapsed()}
 	in.must(os.CopyFS(v.dir, os.DirFS(in.DataDir(i))))
 	return v
@@ -104,10 +109,29 @@ func (s strike) restoreVolume() {
 	s.whileDown(func(i int) {
 		s.notef("%s gets its volume of %.3f", nodeID(i), v.at.Seconds())
 		s.forgotten[i].Store(s.topology().Version)
-		s.databases[i].replace(v.database)
-		s.deleteDataDir(i)
-		s.must(os.CopyFS(s.DataDir(i), os.DirFS(v.dir)))
+		s.must(os.MkdirAll(s.DataDir(i), 0o700))
+		s.displaced[i].Store(new(s.copyVolume(i)))
+		s.mount(v)
 	})
+}
+
+func (in *injector) mount(v volume) {
+	in.databases[v.node].replace(v.database)
+	in.deleteDataDir(v.node)
+	in.must(os.CopyFS(in.DataDir(v.node), os.DirFS(v.dir)))
+}
+
+// returnVolumesForQuorum takes back an old volume whose node is needed for the quorum, as one of two voters is. The
+// others could never catch up without it, so it would stay down forever.
+func (in *injector) returnVolumesForQuorum() {
+	hasQuorum := func(i int) bool { return attach.Of(in.Node(i)).HasQuorum() }
+	for i := range in.Len() {
+		if !in.isRunning(i) && in.mayForkRaftLog(i) && !slices.ContainsFunc(in.Running(), hasQuorum) {
+			in.notef("%s gets its newest volume back, because there is no quorum without it", nodeID(i))
+			in.mount(*in.displaced[i].Load())
+			in.forgotten[i].Store(0)
+		}
+	}
 }
 
 // mayForkRaftLog reports whether a node with an old volume could form a majority with nodes that lag behind. That

@@ -59,7 +59,9 @@ type injector struct {
 	volumes []volume              // from the beginnings of this round and the earlier ones
 	isBusy  [maxNodes]atomic.Bool // A task is stopping or starting the node.
 	// forgotten is the version of the topology at which a node has got an old volume, or 0. See mayForkRaftLog.
-	forgotten    [maxNodes]atomic.Uint64
+	forgotten [maxNodes]atomic.Uint64
+	// displaced is the volume that the old one has replaced.
+	displaced    [maxNodes]atomic.Pointer[volume]
 	tasks        sync.WaitGroup
 	hasDestroyed bool
 	spareNodes   int
@@ -249,6 +251,7 @@ func (in *injector) endFaults() {
 		}
 		in.uncordon()
 		if time.Since(began) > time.Minute {
+			in.returnVolumesForQuorum()
 			in.promoteAfterOldVolume()
 		}
 		in.tasks.Wait()
