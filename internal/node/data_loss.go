@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"time"
 
 	"github.com/skshohagmiah/clusterkit/internal/attach"
 	"github.com/skshohagmiah/clusterkit/internal/topology"
@@ -82,8 +83,9 @@ func (n *Node) beginStoreGeneration() (uint64, error) {
 	if n.identity == nil {
 		return 0, n.recordLossBeforeStart()
 	}
-	// The run ID exceeds the generations of earlier processes, even one that they could not write to DataDir.
-	generation := max(n.Ownership.StoreGeneration()+1, n.identity.RunID())
+	// The time exceeds the generations of earlier processes, even one that they could not write to DataDir, or that an
+	// old copy of DataDir lacks.
+	generation := max(n.Ownership.StoreGeneration()+1, uint64(time.Now().UnixNano()))
 	n.Ownership.SetStoreGeneration(generation)
 	return generation, n.identity.SetStoreGeneration(generation)
 }
@@ -101,5 +103,5 @@ func (n *Node) recordLossBeforeStart() (err error) {
 	if err := identity.BeginRun(); err != nil {
 		return err
 	}
-	return identity.SetStoreGeneration(identity.RunID())
+	return identity.SetStoreGeneration(max(identity.StoreGeneration()+1, uint64(time.Now().UnixNano())))
 }
