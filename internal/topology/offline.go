@@ -82,11 +82,13 @@ func (t *Topology) IsLostDisk(p *Partition, nodeID string) bool {
 const promotingEmptyVersion = 14
 
 // MayPromoteEmpty reports whether an operator may promote the node for the offline partition p, even if it has no data
-// of p. That ends the wait of a new node whose source is down. It excludes a member whose store has been emptied.
+// of p. That ends the wait of a new node whose source is down. It excludes a member whose store has been emptied,
+// and a partition whose data a running node has in a store that is down.
 func (t *Topology) MayPromoteEmpty(p *Partition, nodeID string) bool {
 	n := t.Node(nodeID)
+	isUnreachable := func(r Replica) bool { return t.Active(r.Node) && !t.Node(r.Node).CanServe() }
 	return t.ClusterVersion >= promotingEmptyVersion && n != nil && n.StoreGeneration == 0 &&
-		(n.Newcomer || p.Replica(nodeID) != nil)
+		(n.Newcomer || p.Replica(nodeID) != nil) && !slices.ContainsFunc(p.Replicas, isUnreachable)
 }
 
 // OfflinePartitions returns the offline partitions, grouped by the nodes that can bring them back. The result
