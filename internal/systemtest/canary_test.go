@@ -106,3 +106,29 @@ func TestReady_WaitsWhileTheCopiesOfACanaryFail(t *testing.T) {
 		})
 	}
 }
+
+// A rollout must be able to bring the build that repairs a source.
+func TestReady_DoesNotWaitForOnePartitionThatCannotBeCopied(t *testing.T) {
+	t.Parallel()
+	for name, node := range map[string]int{"restart": 2, "join": 3} {
+		t.Run(name, func(t *testing.T) {
+			bubble.Test(t, func(t *testing.T) {
+				var isFaulty atomic.Bool
+				c := clustertest.NewCluster(t, 3, func(ck *clusterkit.ClusterKit) any {
+					ck.OnTransition(func(_ context.Context, tr clusterkit.Transition) error {
+						if isFaulty.Load() && tr.After == clusterkit.RoleLearner && tr.Partition%4 == 0 {
+							return errors.New("the source cannot read its data")
+						}
+						return nil
+					})
+					return nil
+				}, func(_ int, o *clusterkit.Options) { o.Config.PartitionCount = 16 })
+				isFaulty.Store(true)
+				c.Restart(node)
+				ctx, cancel := context.WithTimeout(t.Context(), 3*time.Minute)
+				defer cancel()
+				must(t, c.Node(node).WaitReady(ctx))
+			})
+		})
+	}
+}

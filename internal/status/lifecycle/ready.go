@@ -289,11 +289,14 @@ func PendingReplicaWork(t *topology.Topology, nodeID string, isNewOwner bool) st
 // awaitsCopy reports whether a starting node waits for a copy of p, to itself or to another node.
 //
 // It also waits for a copy that has failed, even if another node has replaced it, because a rollout must stop at a
-// build that cannot copy. But if the copy fails on several nodes, the source is more likely at fault.
+// build that cannot copy. But if the copy fails on several nodes, or if this one has other replicas in sync, the source
+// is more likely at fault. The rollout may then bring the fix.
 func awaitsCopy(t *topology.Topology, p *topology.Partition, nodeID string, isNewOwner bool) bool {
 	local := p.Replica(nodeID)
 	failsElsewhere := func(r topology.Replica) bool { return r.CopyFailed() && r.Node != nodeID }
-	isExcused := local != nil && local.CopyFailed() && slices.ContainsFunc(p.Replicas, failsElsewhere)
+	isInSync := func(q *topology.Partition) bool { return q.Replica(nodeID) != nil && q.Replica(nodeID).Intact() }
+	isExcused := local != nil && local.CopyFailed() &&
+		(slices.ContainsFunc(p.Replicas, failsElsewhere) || slices.ContainsFunc(t.Partitions, isInSync))
 	return (local != nil && local.NeedsCopy() && !isExcused) || (isNewOwner && t.LacksRedundancy(p))
 }
 
