@@ -165,10 +165,18 @@ var storeMutations = []mutation{
 	{
 		defect: "a build that cannot copy becomes ready",
 		edits: []edit{{
-			"internal/status/lifecycle/ready.go", " && slices.ContainsFunc(p.Replicas, failsElsewhere)",
-			" && failsElsewhere != nil",
+			"internal/status/lifecycle/ready.go", "slices.ContainsFunc(p.Replicas, failsElsewhere)",
+			"failsElsewhere != nil",
 		}},
 		test: "internal/systemtest.TestReady_WaitsWhileTheCopiesOfACanaryFail", symptom: anyFailure,
+	},
+	{
+		defect: "the cluster misses a loss that an old DataDir reports",
+		edits: []edit{{
+			"internal/node/data_loss.go", "n.Ownership.StoreGeneration()+1, uint64(time.Now().UnixNano())",
+			"n.Ownership.StoreGeneration()+1, n.identity.RunID()",
+		}},
+		test: "store.TestOldVolume_IsALossEvenIfItsNodeHasReportedALaterOne", symptom: anyFailure,
 	},
 	{
 		defect: "a failover ignores OnPosition",

@@ -140,12 +140,14 @@ func (in *injector) mayForkRaftLog(i int) bool {
 	return !in.haveOthersApplied(in.forgotten[i].Load(), i)
 }
 
-// promoteAfterOldVolume acts as the operator of a partition whose last in-sync replica has got an old volume, so that
-// nothing proves another replica complete. It promotes only one that is, so the ledger still excuses no loss.
-func (in *injector) promoteAfterOldVolume() {
+// promoteUnproven acts as the operator of a partition whose last in-sync replica is lost, while nothing proves another
+// one complete: after an old volume, or in a store without a bookmark. It promotes only one that is complete, so the
+// ledger still excuses no loss.
+func (in *injector) promoteUnproven() {
 	hasOldVolume := func(r topology.Replica) bool { return in.forgotten[indexOf(r.Node)].Load() != 0 }
 	for _, p := range in.topology().Partitions {
-		if p.InSync() > 0 || !slices.ContainsFunc(p.Replicas, hasOldVolume) {
+		isUnproven := slices.ContainsFunc(p.Replicas, hasOldVolume) || (in.inDataDir && in.hasDestroyed)
+		if p.InSync() > 0 || !isUnproven {
 			continue
 		}
 		n := slices.IndexFunc(p.Replicas, func(r topology.Replica) bool {

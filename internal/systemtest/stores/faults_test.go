@@ -239,7 +239,7 @@ func (s strike) split() {
 }
 
 // endFaults ends the faults, and waits until the cluster has recovered. It only starts nodes and cancels drains, with
-// the exception of promoteAfterOldVolume.
+// the exception of promoteUnproven.
 func (in *injector) endFaults() {
 	const timeout = 6 * time.Minute
 	in.notef("the network heals, and no more faults follow")
@@ -252,7 +252,7 @@ func (in *injector) endFaults() {
 		in.uncordon()
 		if time.Since(began) > time.Minute {
 			in.returnVolumesForQuorum()
-			in.promoteAfterOldVolume()
+			in.promoteUnproven()
 		}
 		in.tasks.Wait()
 		if _, ok := in.awaitCalm(time.Second, 10*time.Second); ok {
