@@ -65,7 +65,7 @@ type admission struct {
 	start attach.StoreStart
 	// done is closed once the store may change its database.
 	done chan struct{}
-	// database is what the node tells other initial members; see Store.describeDatabase.
+	// database is what the node tells other initial members; see describeDatabase.
 	database atomic.Pointer[string]
 	// memberDeadline is zero until the node could first have created a cluster. Only Admit uses it.
 	memberDeadline time.Time
@@ -87,8 +87,8 @@ func (a attachment) Admit(ctx context.Context, clusterID string, partitions int,
 	}
 	var err error
 	if partitions > 0 {
-		err = a.checkDatabase(ctx, clusterID, partitions)
-	} else if err = a.checkForNewCluster(ctx); err == nil && ask != nil {
+		err = admitter{a.Store}.checkDatabase(ctx, clusterID, partitions)
+	} else if err = (admitter{a.Store}).checkForNewCluster(ctx); err == nil && ask != nil {
 		if a.admission.memberDeadline.IsZero() {
 			a.admission.memberDeadline = time.Now().Add(memberTimeout)
 		}
@@ -103,8 +103,11 @@ func (a attachment) Admit(ctx context.Context, clusterID string, partitions int,
 	return nil
 }
 
+// admitter decides whether the store may take its database.
+type admitter struct{ *Store }
+
 // checkForNewCluster returns nil if the database may become part of a new cluster.
-func (s *Store) checkForNewCluster(ctx context.Context) error {
+func (s admitter) checkForNewCluster(ctx context.Context) error {
 	if s.admission.start.MayImport {
 		return s.checkDatabase(ctx, "", 0)
 	}
@@ -113,7 +116,7 @@ func (s *Store) checkForNewCluster(ctx context.Context) error {
 
 // checkDatabase returns ErrRefused if the database belongs to another cluster than that with an ID, or has unknown rows
 // in some of the partitions. It returns ErrNotReady if it cannot tell.
-func (s *Store) checkDatabase(ctx context.Context, clusterID string, partitions int) error {
+func (s admitter) checkDatabase(ctx context.Context, clusterID string, partitions int) error {
 	found, err := s.readBookmark(ctx)
 	switch {
 	case err != nil:
@@ -142,7 +145,7 @@ func (s *Store) checkDatabase(ctx context.Context, clusterID string, partitions 
 
 // markUnclaimed gives a database without a bookmark one that names no cluster. A backend may refuse every other call
 // until it has one, so that it notices an emptied database.
-func (s *Store) markUnclaimed(ctx context.Context) error {
+func (s admitter) markUnclaimed(ctx context.Context) error {
 	return s.bookmarks.whileWriting(ctx, func() error {
 		return guard.Isolate(func() error {
 			return s.bookmarks.backend.SwapBookmark(ctx, "", bookmark{ID: rand.Text()}.String())
@@ -151,7 +154,7 @@ func (s *Store) markUnclaimed(ctx context.Context) error {
 }
 
 // readBookmark returns the zero value if the backend has no bookmark.
-func (s *Store) readBookmark(ctx context.Context) (bookmark, error) {
+func (s admitter) readBookmark(ctx context.Context) (bookmark, error) {
 	if s.bookmarks == nil {
 		return bookmark{}, nil
 	}
@@ -184,7 +187,7 @@ func checkMembers(members map[string]ckhttp.JoinInfo, awaitsSilent bool) (err er
 }
 
 // awaitAdmission returns false if ctx ends first. In the meantime it finds out what to tell the other initial members.
-func (s *Store) awaitAdmission(ctx context.Context) bool {
+func (s admitter) awaitAdmission(ctx context.Context) bool {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	s.goroutines.Go(func() {
@@ -206,7 +209,7 @@ func (s *Store) awaitAdmission(ctx context.Context) bool {
 
 // describeDatabase returns ckhttp.JoinInfo.Database. A node that may import rows does not look for them, so the others
 // wait until it has all partitions. They then copy, whereas the first replicas of a partition would not.
-func (s *Store) describeDatabase() string {
+func (s admitter) describeDatabase() string {
 	partitions := s.ownership.Topology().Partitions
 	isUnplaced := func(p *topology.Partition) bool { return p.Epoch == 0 }
 	switch database := s.admission.database.Load(); {

@@ -130,15 +130,18 @@ func (q *inquiry) waits(t *topology.Topology, nodeID string, partitions ...*topo
 	return waits
 }
 
+// inquirer runs the store's inquiry.
+type inquirer struct{ *Store }
+
 // awaitWitness returns when the node may serve a partition as its primary. It fails only if ctx ends.
-func (s *Store) awaitWitness(ctx context.Context, index int) error {
+func (s inquirer) awaitWitness(ctx context.Context, index int) error {
 	return s.awaitInquiry(ctx, func(t *topology.Topology) bool {
 		return !s.witness.inquiry.waits(t, s.host.ID(), t.Partitions[index])
 	})
 }
 
 // awaitInquiry calls isDone now and after each change of the evidence or the topology, until it returns true.
-func (s *Store) awaitInquiry(ctx context.Context, isDone func(*topology.Topology) bool) error {
+func (s inquirer) awaitInquiry(ctx context.Context, isDone func(*topology.Topology) bool) error {
 	found, unsubscribe := s.witness.inquiry.changed.Subscribe()
 	defer unsubscribe()
 	published, unsubscribe := s.ownership.Subscribe()
@@ -155,7 +158,7 @@ func (s *Store) awaitInquiry(ctx context.Context, isDone func(*topology.Topology
 }
 
 // askWitnesses runs the inquiry. It reports a loss of data if the database is older than another node remembers.
-func (s *Store) askWitnesses() {
+func (s inquirer) askWitnesses() {
 	if doubted := s.witness.snapshot().Doubted; doubted != (stamp{}) {
 		isOld, err := s.inquire(doubted)
 		if err != nil {
@@ -179,7 +182,7 @@ func (s *Store) askWitnesses() {
 // inquire collects evidence until a witness objects, or no partition waits. It fails only if the node stops.
 //
 // It begins before the node has registered, so that an old volume usually never wins an election.
-func (s *Store) inquire(doubted stamp) (isOld bool, err error) {
+func (s inquirer) inquire(doubted stamp) (isOld bool, err error) {
 	ctx, cancel := context.WithCancel(s.lifetime)
 	defer cancel()
 	q := &s.witness.inquiry
@@ -199,7 +202,7 @@ func (s *Store) inquire(doubted stamp) (isOld bool, err error) {
 }
 
 // timeInquiry sets the fields of the evidence that depend on the node's registration.
-func (s *Store) timeInquiry(ctx context.Context) {
+func (s inquirer) timeInquiry(ctx context.Context) {
 	var registeredAt uint64
 	err := s.ownership.WaitUntil(ctx, func() (bool, error) {
 		registeredAt = s.ownership.Registration()
@@ -215,13 +218,13 @@ func (s *Store) timeInquiry(ctx context.Context) {
 }
 
 // ask repeats the question to one witness until it answers, or ctx is done.
-func (s *Store) ask(ctx context.Context, nodeID string, doubted stamp) {
-	answer, err := s.callWitness(ctx, nodeID, witnessRequest{Doubted: doubted})
+func (s inquirer) ask(ctx context.Context, nodeID string, doubted stamp) {
+	answer, err := courier{s.Store}.callWitness(ctx, nodeID, witnessRequest{Doubted: doubted})
 	for failures := 1; err != nil; failures++ {
 		if !wakeup.Sleep(ctx, wakeup.Backoff(failures, minAskInterval, maxAskInterval)) {
 			return
 		}
-		answer, err = s.callWitness(ctx, nodeID, witnessRequest{Doubted: doubted})
+		answer, err = courier{s.Store}.callWitness(ctx, nodeID, witnessRequest{Doubted: doubted})
 	}
 	s.witness.inquiry.update(func(e *evidence) {
 		e.answers[nodeID] = answer.Held

@@ -100,7 +100,7 @@ func (a attachment) EndWait(ctx context.Context, nodeID string, partitionIDs []s
 }
 
 // servePromotion ends the wait of partitions that this node leads, and of offline ones, which it is about to lead.
-func (s *Store) servePromotion(_ context.Context, conn net.Conn) error {
+func (s inquirer) servePromotion(_ context.Context, conn net.Conn) error {
 	var indexes, waiting []int
 	if err := json.NewDecoder(io.LimitReader(conn, maxExchangeBytes)).Decode(&indexes); err != nil {
 		return err

@@ -20,12 +20,15 @@ func clusterTag(clusterID string) string {
 	return hex.EncodeToString(sum[:clusterTagBytes])
 }
 
+// sweeper drops the rows that no assignment of the store covers.
+type sweeper struct{ *Store }
+
 // dropLeftovers cleans up after a node that has lost its DataDir, but not its database. The cluster takes it for a new
 // node, and so never tells it to drop its former partitions. formerCluster is the tag in its old bookmark.
 //
 // Only a volatile store can have that of another cluster. The database may have the only copy of some rows, so a
 // partition must have all its replicas elsewhere, and must never have lost writes.
-func (s *Store) dropLeftovers(formerCluster string) {
+func (s sweeper) dropLeftovers(formerCluster string) {
 	if s.awaitRegistration() != nil {
 		return
 	}
@@ -43,7 +46,7 @@ func (s *Store) dropLeftovers(formerCluster string) {
 }
 
 // dropLeftover drops a partition if that is safe now. It returns false if it is worth another try.
-func (s *Store) dropLeftover(index int) (isDone bool) {
+func (s sweeper) dropLeftover(index int) (isDone bool) {
 	hasHadRole := !s.lockPartition(index).isAssumed // The end of that role drops the partition.
 	s.mu.Unlock()
 	if hasHadRole {
@@ -67,7 +70,7 @@ func (s *Store) dropLeftover(index int) (isDone bool) {
 
 // dropStrays runs until the node stops. Suppose that the leader makes this node a learner, and takes that back before
 // the node has heard of it. The primary has sent it changes in between, but no transition follows that would drop them.
-func (s *Store) dropStrays() {
+func (s sweeper) dropStrays() {
 	for wakeup.Wait(s.lifetime, s.strayed) && wakeup.Sleep(s.lifetime, probeInterval) {
 		for index := range s.ownership.Topology().Partitions {
 			hasStrays := s.lockPartition(index).strayVersion != 0
@@ -80,7 +83,7 @@ func (s *Store) dropStrays() {
 }
 
 // dropStray drops a partition with stray changes if their assignment has ended. It returns false if it must try again.
-func (s *Store) dropStray(index int) (isDone bool) {
+func (s sweeper) dropStray(index int) (isDone bool) {
 	_ = s.exclusively(s.lifetime, index, func() error { // Health reports a failure of Drop.
 		p, t := s.lockPartition(index), s.ownership.Topology()
 		version := p.strayVersion

@@ -48,12 +48,12 @@ func (s *Store) open(start attach.StoreStart) error {
 	handlers := map[string]streamHandler{
 		changesProtocol: s.receiveChanges,
 		copyProtocol:    s.serveCopy,
-		compareProtocol: s.serveComparison,
-		witnessProtocol: s.serveWitness,
-		promoteProtocol: s.servePromotion,
+		compareProtocol: repairer{s}.serveComparison,
+		witnessProtocol: courier{s}.serveWitness,
+		promoteProtocol: inquirer{s}.servePromotion,
 		backupProtocol:  s.servePrimaryCall,
 
-		progressProtocol: s.serveProgress,
+		progressProtocol: resolver{s}.serveProgress,
 	}
 	for protocol, handle := range handlers {
 		listener, err := s.host.ListenStream(protocol) // The node closes it.
@@ -69,7 +69,7 @@ func (s *Store) open(start attach.StoreStart) error {
 	if start.ClusterID != "" || start.IsVolatile {
 		return s.takeDatabase(start.ClusterID)
 	}
-	_, err := s.readBookmark(s.lifetime) // Admit does the rest.
+	_, err := admitter{s}.readBookmark(s.lifetime) // Admit does the rest.
 	return err
 }
 
@@ -214,14 +214,14 @@ func (s *Store) within(ctx context.Context, timeout time.Duration, f func(contex
 func (a attachment) Run(ctx context.Context) error {
 	defer a.endApplies()
 	defer a.endLifetime()
-	if !a.awaitAdmission(ctx) {
+	if !(admitter{a.Store}).awaitAdmission(ctx) {
 		return nil
 	}
 	a.goroutines.Go(a.applyQueue)
-	a.goroutines.Go(a.repeatFailedChanges)
-	a.goroutines.Go(a.repairFollowers)
-	a.goroutines.Go(a.askWitnesses)
-	a.goroutines.Go(a.dropStrays)
+	a.goroutines.Go(repeater{a.Store}.repeatFailedChanges)
+	a.goroutines.Go(repairer{a.Store}.repairFollowers)
+	a.goroutines.Go(inquirer{a.Store}.askWitnesses)
+	a.goroutines.Go(sweeper{a.Store}.dropStrays)
 	for _, serve := range a.servers {
 		a.goroutines.Go(serve)
 	}
@@ -231,10 +231,10 @@ func (a attachment) Run(ctx context.Context) error {
 		a.goroutines.Go(a.probeDatabase)
 		a.goroutines.Go(a.advanceBookmark)
 		a.goroutines.Go(a.checkReads)
-		a.goroutines.Go(a.tellWitnesses)
-		a.goroutines.Go(a.saveHeard)
+		a.goroutines.Go(courier{a.Store}.tellWitnesses)
+		a.goroutines.Go(courier{a.Store}.saveHeard)
 		if former := a.bookmarks.formerCluster; former != "" {
-			a.goroutines.Go(func() { a.dropLeftovers(former) })
+			a.goroutines.Go(func() { sweeper{a.Store}.dropLeftovers(former) })
 		}
 	}
 	select {

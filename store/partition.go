@@ -194,7 +194,7 @@ func (s *Store) onTransition(ctx context.Context, t clusterkit.Transition) error
 
 // promote waits for the changes of earlier primaries, so that none of them appears between a read and its write.
 func (s *Store) promote(ctx context.Context, t clusterkit.Transition) error {
-	if err := s.awaitWitness(ctx, t.Partition); err != nil {
+	if err := (inquirer{s}).awaitWitness(ctx, t.Partition); err != nil {
 		return err
 	}
 	if err := s.bookmarks.verify(ctx); err != nil {
@@ -206,7 +206,7 @@ func (s *Store) promote(ctx context.Context, t clusterkit.Transition) error {
 			return false
 		}
 		s.giveUpOlderLocked(p, t.Epoch)
-		s.inheritLocked(p, t.Epoch)
+		resolver{s}.inheritLocked(p, t.Epoch)
 		p.promotedIn = t.Epoch
 		p.lead(t.Epoch)
 		return true

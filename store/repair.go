@@ -83,8 +83,11 @@ func (p *partition) standingTo(primary target) standing {
 	return standingNeedsCopy // It has a change of a former primary, which this one lacks.
 }
 
+// repairer compares the store's replicas with their followers, and begins repairs.
+type repairer struct{ *Store }
+
 // serveComparison responds to one compareRequest.
-func (s *Store) serveComparison(ctx context.Context, conn net.Conn) error {
+func (s repairer) serveComparison(ctx context.Context, conn net.Conn) error {
 	var request compareRequest
 	if err := json.NewDecoder(io.LimitReader(conn, maxExchangeBytes)).Decode(&request); err != nil {
 		return err
@@ -132,7 +135,7 @@ type comparison struct {
 }
 
 // repairFollowers runs until the node stops.
-func (s *Store) repairFollowers() {
+func (s repairer) repairFollowers() {
 	agreed := make(map[int]occasion) // the last one after which all followers of a partition were equal
 	for wakeup.Sleep(s.lifetime, compareInterval) {
 		t := s.ownership.Topology()
@@ -159,7 +162,7 @@ func (c *comparison) isUnanimous() bool {
 
 // dueComparisons returns those of the partitions that this node leads, whose followers may differ, and that could spare
 // one of them.
-func (s *Store) dueComparisons(t *topology.Topology, agreed map[int]occasion) map[int]*comparison {
+func (s repairer) dueComparisons(t *topology.Topology, agreed map[int]occasion) map[int]*comparison {
 	due, failedSends := make(map[int]*comparison), s.links.failures.Load()
 	for _, known := range t.Partitions {
 		if known.Primary != s.host.ID() {
@@ -193,7 +196,7 @@ func (s *Store) dueComparisons(t *topology.Topology, agreed map[int]occasion) ma
 }
 
 // compare asks each follower once, and fills in the standings.
-func (s *Store) compare(t *topology.Topology, due map[int]*comparison) {
+func (s repairer) compare(t *topology.Topology, due map[int]*comparison) {
 	targetsByNode := make(map[string]map[int]target)
 	for index, c := range due {
 		for nodeID := range c.standings {
@@ -254,7 +257,7 @@ func followerToRepair(t *topology.Topology, p *topology.Partition, standings map
 
 // beginRepairs takes out one follower that differs in each partition that has not changed since the comparison. After a
 // failure, the next comparison tries again.
-func (s *Store) beginRepairs(compared *topology.Topology, comparisons map[int]*comparison) {
+func (s repairer) beginRepairs(compared *topology.Topology, comparisons map[int]*comparison) {
 	ctx, cancel := context.WithTimeout(s.lifetime, compareTimeout)
 	defer cancel()
 	var commits errgroup.Group
@@ -274,7 +277,7 @@ func (s *Store) beginRepairs(compared *topology.Topology, comparisons map[int]*c
 }
 
 // takeOut makes a follower catch up or copy, and blames no node.
-func (s *Store) takeOut(ctx context.Context, p *topology.Partition, r *topology.Replica) error {
+func (s repairer) takeOut(ctx context.Context, p *topology.Partition, r *topology.Replica) error {
 	err := s.host.Operate(ctx, fsm.MarkReplica{
 		Partition: p.Index, Epoch: p.Epoch, Node: r.Node, Session: r.Session, KeepsMinimum: true, Transient: true,
 	})

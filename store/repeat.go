@@ -88,8 +88,11 @@ func (s *Store) giveUpOlderLocked(p *partition, epoch uint64) {
 	}
 }
 
+// repeater writes the failed changes of the store again.
+type repeater struct{ *Store }
+
 // repeatFailedChanges runs until the node stops.
-func (s *Store) repeatFailedChanges() {
+func (s repeater) repeatFailedChanges() {
 	// A round that meets only failures ends early, and the next continues with the rest. So changes that can never
 	// succeed keep no others from their turn.
 	var pending []*failedChange
@@ -108,7 +111,7 @@ func (s *Store) repeatFailedChanges() {
 }
 
 // failedChanges returns the changes to repeat. It gives up on those of an epoch that has ended.
-func (s *Store) failedChanges() (changes []*failedChange) {
+func (s repeater) failedChanges() (changes []*failedChange) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	for _, known := range s.ownership.Topology().Partitions {
@@ -121,7 +124,7 @@ func (s *Store) failedChanges() (changes []*failedChange) {
 }
 
 // repeatAll repeats changes concurrently. It returns false if some have failed again, and none has succeeded.
-func (s *Store) repeatAll(changes []*failedChange) bool {
+func (s repeater) repeatAll(changes []*failedChange) bool {
 	ctx, cancel := context.WithTimeout(s.lifetime, repeatTimeout)
 	defer cancel()
 	var repeats sync.WaitGroup
@@ -141,7 +144,7 @@ func (s *Store) repeatAll(changes []*failedChange) bool {
 
 // repeat writes a failed change again, unless it is obsolete. It locks the key like any write, so the change cannot
 // appear between the read of an update and its change.
-func (s *Store) repeat(ctx context.Context, f *failedChange) error {
+func (s repeater) repeat(ctx context.Context, f *failedChange) error {
 	return s.write(ctx, f.Key, kindRepeat, func(_ context.Context, token ownership.Token) ([]byte, error) {
 		p := s.lockPartition(token.Partition)
 		defer s.mu.Unlock()

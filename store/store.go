@@ -204,7 +204,7 @@ func New(node *clusterkit.ClusterKit, backend Backend, options Options) (*Store,
 	s.applyCtx, s.endApplies = context.WithCancel(context.Background())
 	s.incoming = make(map[int]*incomingPartition)
 	host.API().ServeStore(ckhttp.StoreEndpoints{
-		Export: s.serveExport, Restore: s.serveRestore, Database: s.describeDatabase,
+		Export: s.serveExport, Restore: s.serveRestore, Database: admitter{s}.describeDatabase,
 	})
 	host.AddMetrics(s.collectMetrics)
 	node.OnTransition(s.onTransition)

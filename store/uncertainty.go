@@ -116,8 +116,11 @@ func (u *uncertainty) suspects(p *topology.Partition) (suspects []*topology.Repl
 	return suspects
 }
 
+// resolver begins and ends the uncertainties of the store's terms.
+type resolver struct{ *Store }
+
 // inheritLocked begins the term of a new primary, before that names a position. The caller holds s.mu.
-func (s *Store) inheritLocked(p *partition, epoch uint64) {
+func (s resolver) inheritLocked(p *partition, epoch uint64) {
 	if p.term != nil && p.term.epoch == epoch { // A handover was canceled.
 		return
 	}
@@ -141,7 +144,7 @@ func (s *Store) inheritLocked(p *partition, epoch uint64) {
 }
 
 // markUncertainLocked makes a key uncertain whose last change the primary cannot resend. The caller holds s.mu.
-func (s *Store) markUncertainLocked(t *term, key string) {
+func (s resolver) markUncertainLocked(t *term, key string) {
 	if t.uncertainty == nil {
 		s.beginUncertaintyLocked(t, new(uncertainty))
 	}
@@ -160,14 +163,14 @@ func (s *Store) markUncertainLocked(t *term, key string) {
 	}
 }
 
-func (s *Store) beginUncertaintyLocked(t *term, u *uncertainty) {
+func (s resolver) beginUncertaintyLocked(t *term, u *uncertainty) {
 	u.version, u.blocksReads, u.wake = s.ownership.Topology().Version, true, make(chan struct{}, 1)
 	t.uncertainty = u
 	s.goroutines.Go(func() { s.resolveUncertainty(t, u) })
 }
 
 // resolveUncertainty runs until an uncertainty or its term has ended.
-func (s *Store) resolveUncertainty(t *term, u *uncertainty) {
+func (s resolver) resolveUncertainty(t *term, u *uncertainty) {
 	topologyChanged, unsubscribe := s.host.Subscribe()
 	defer unsubscribe()
 	for pause := (<-chan time.Time)(nil); ; {
@@ -209,7 +212,7 @@ type round struct {
 }
 
 // reviewUncertainty adapts an uncertainty to a topology. It returns nil if the uncertainty has ended.
-func (s *Store) reviewUncertainty(t *term, u *uncertainty, known *topology.Topology) *round {
+func (s resolver) reviewUncertainty(t *term, u *uncertainty, known *topology.Topology) *round {
 	p := s.lockPartition(t.partition)
 	defer s.mu.Unlock()
 	assigned := known.Partitions[t.partition]
@@ -242,7 +245,7 @@ func (s *Store) reviewUncertainty(t *term, u *uncertainty, known *topology.Topol
 }
 
 // clearFollowers makes the keys unsettled that some followers may lack, and reports whether the suspects have changed.
-func (s *Store) clearFollowers(t *term, u *uncertainty, r *round, states map[string]followerState) (hasChanged bool) {
+func (s resolver) clearFollowers(t *term, u *uncertainty, r *round, states map[string]followerState) (hasChanged bool) {
 	for nodeID, state := range states {
 		if s.clearFollower(t, u, nodeID, r.inherited.lackedBy(state)) {
 			hasChanged = true
@@ -251,7 +254,7 @@ func (s *Store) clearFollowers(t *term, u *uncertainty, r *round, states map[str
 	return hasChanged
 }
 
-func (s *Store) clearFollower(t *term, u *uncertainty, nodeID string, lacked map[string]Change) bool {
+func (s resolver) clearFollower(t *term, u *uncertainty, nodeID string, lacked map[string]Change) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if t.uncertainty != u || u.inherited == nil {
@@ -276,7 +279,7 @@ func (s *Store) clearFollower(t *term, u *uncertainty, nodeID string, lacked map
 }
 
 // resendAll settles the keys that a follower lacks. Reads may have returned them while it was out or silent.
-func (s *Store) resendAll(t *term, lacked map[string]Change) {
+func (s resolver) resendAll(t *term, lacked map[string]Change) {
 	// Below the minimum, a resend would make a replica copy that is about to return.
 	err := s.ownership.WaitUntil(s.lifetime, func() (bool, error) {
 		known := s.ownership.Topology()
@@ -303,7 +306,7 @@ func (s *Store) resendAll(t *term, lacked map[string]Change) {
 type progressRequest struct{ Partition, PartitionCount int }
 
 // askFollowers returns the states of the questioned followers that have responded.
-func (s *Store) askFollowers(known *topology.Topology, t *term, r *round) map[string]followerState {
+func (s resolver) askFollowers(known *topology.Topology, t *term, r *round) map[string]followerState {
 	ctx, cancel := context.WithTimeout(s.lifetime, answerTimeout)
 	defer cancel()
 	states := make(map[string]followerState)
@@ -329,7 +332,7 @@ func (s *Store) askFollowers(known *topology.Topology, t *term, r *round) map[st
 }
 
 // askByComparison asks a follower of release 0.1.0, which can only say whether it equals the primary.
-func (s *Store) askByComparison(
+func (s resolver) askByComparison(
 	ctx context.Context, known *topology.Topology, t *term, nodeID string, at position,
 ) (followerState, error) {
 	request := compareRequest{
@@ -347,7 +350,7 @@ func (s *Store) askByComparison(
 }
 
 // serveProgress responds to one progressRequest.
-func (s *Store) serveProgress(ctx context.Context, conn net.Conn) error {
+func (s resolver) serveProgress(ctx context.Context, conn net.Conn) error {
 	var request progressRequest
 	if err := json.NewDecoder(io.LimitReader(conn, maxJSONBytes)).Decode(&request); err != nil {
 		return err

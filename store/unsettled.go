@@ -246,7 +246,7 @@ func (s *Store) endWrite(w *write, change Change, result writeResult) {
 		k.changed.announce()
 		return
 	default: // There is no room for the change, or the backend rejects it now.
-		s.markUncertainLocked(t, change.Key)
+		resolver{s}.markUncertainLocked(t, change.Key)
 	}
 	s.removeKeyLocked(t, change.Key, k)
 }

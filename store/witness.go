@@ -212,8 +212,11 @@ func nodeIDOf(conn net.Conn) string {
 	return ""
 }
 
+// courier exchanges bookmarks with the other nodes, and saves theirs.
+type courier struct{ *Store }
+
 // serveWitness responds to one witnessRequest.
-func (s *Store) serveWitness(_ context.Context, conn net.Conn) error {
+func (s courier) serveWitness(_ context.Context, conn net.Conn) error {
 	var request witnessRequest
 	if err := json.NewDecoder(io.LimitReader(conn, maxJSONBytes)).Decode(&request); err != nil {
 		return err
@@ -221,7 +224,7 @@ func (s *Store) serveWitness(_ context.Context, conn net.Conn) error {
 	return respond(conn, s.witness.answer(nodeIDOf(conn), request))
 }
 
-func (s *Store) callWitness(ctx context.Context, nodeID string, request witnessRequest) (testimony, error) {
+func (s courier) callWitness(ctx context.Context, nodeID string, request witnessRequest) (testimony, error) {
 	ctx, cancel := context.WithTimeout(ctx, witnessRequestTimeout)
 	defer cancel()
 	var response testimony
@@ -241,7 +244,7 @@ func (s *Store) ownStamp() stamp {
 }
 
 // saveHeard writes the state of the witness to DataDir, until the node stops.
-func (s *Store) saveHeard() {
+func (s courier) saveHeard() {
 	limiter := rate.NewLimiter(rate.Every(probeInterval), saveBurst)
 	for wakeup.Wait(s.lifetime, s.witness.unsaved) && limiter.Wait(s.lifetime) == nil {
 		if s.bookmarks.rewriteRecord(s.lifetime) != nil { // The next advance logs such an error.

@@ -30,7 +30,7 @@ type registration struct {
 }
 
 // tellWitnesses runs tellWitness for each active witness, until the node stops.
-func (s *Store) tellWitnesses() {
+func (s courier) tellWitnesses() {
 	limiter := rate.NewLimiter(tellRate, tellBurst)
 	var followed *topology.Topology
 	var running map[registration]context.CancelFunc
@@ -61,7 +61,7 @@ func (s *Store) tellWitnesses() {
 }
 
 // tellWitness keeps one witness current, until ctx is done.
-func (s *Store) tellWitness(ctx context.Context, nodeID string, limiter *rate.Limiter) {
+func (s courier) tellWitness(ctx context.Context, nodeID string, limiter *rate.Limiter) {
 	advanced, unsubscribe := s.witness.advanced.Subscribe()
 	defer unsubscribe()
 	for told := (stamp{}); ctx.Err() == nil; {

@@ -23,6 +23,7 @@ var smallPackages = map[string]string{
 	"replica/lock/internal/queue":     "it is the pure half of replica/lock",
 
 	// These keep code out of programs that do not need it.
+	"hooks/failures":           "it is pure, and the hooks, the jobs and the routes share it",
 	"hooks/revocation":         "hooks and the calls of tables share it, and those calls must not import hooks",
 	"internal/auth/clientauth": "package client and the CLI share it, and the core must not link it",
 	"internal/outcome":         "package client needs it, and links no other pure package that is not public",

@@ -72,7 +72,7 @@ var storeMutations = []mutation{
 	// What was read stays.
 	{
 		defect: "Read returns a change that no follower has",
-		edits:  []edit{{"store/read.go", "!s.hints.isSettled(in, key) {", "in.Epoch == 0 {"}},
+		edits:  []edit{{"store/read.go", "if s.hints.isSettled(in, key) {", "if in.Epoch > 0 {"}},
 		test:   "store.TestRead_WaitsForAWriteThatBeginsDuringIt", symptom: anyFailure,
 	},
 	{
