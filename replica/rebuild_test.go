@@ -257,7 +257,8 @@ func TestStart_RebuildsWhenItsVoteIsNeeded(t *testing.T) {
 		node := l.Running()[2].Kit
 		l.Await(time.Minute, "the partitions wait only for node-3", func() bool {
 			waiting := node.Health().Find(topology.ProblemOffline)
-			return len(waiting) == 1 && strings.Contains(waiting[0].Message, " for node-3, down since")
+			hasReturned := node.Snapshot().Active("node-1") // A registration during the promotion would refuse it.
+			return hasReturned && len(waiting) == 1 && strings.Contains(waiting[0].Message, " for node-3, down since")
 		})
 		must(l.T, node.Admin().PromoteReplica(l.T.Context(), "node-2"))
 		l.awaitKeys(1)

@@ -92,7 +92,7 @@ var storeMutations = []mutation{
 	},
 	{
 		defect: "a failed write that the primary cannot keep counts as safe",
-		edits:  []edit{{"store/unsettled.go", "s.markUncertainLocked(t, change.Key)", ""}},
+		edits:  []edit{{"store/unsettled.go", "resolver{s}.markUncertainLocked(t, change.Key)", ""}},
 		test:   "store.TestRead_OfMoreFailedWritesThanThePrimaryKeeps", symptom: anyFailure,
 	},
 	{
