@@ -117,6 +117,11 @@ linters:
       - linters: [forbidigo]
         text: "wall-clock:"
         path: ^workload/internal/route/response\.go
+      # The generation of a store. Only the time orders it after one that an old DataDir lacks. After a jump it still
+      # exceeds the one in DataDir.
+      - linters: [forbidigo]
+        text: "wall-clock:"
+        path: ^internal/node/data_loss\.go
       # The first fencing tokens of a cluster. Only the time orders it after an earlier cluster.
       - linters: [forbidigo]
         text: "wall-clock:"

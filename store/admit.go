@@ -87,8 +87,8 @@ func (a attachment) Admit(ctx context.Context, clusterID string, partitions int,
 	}
 	var err error
 	if partitions > 0 {
-		err = admitter{a.Store}.checkDatabase(ctx, clusterID, partitions)
-	} else if err = (admitter{a.Store}).checkForNewCluster(ctx); err == nil && ask != nil {
+		err = admitter(a).checkDatabase(ctx, clusterID, partitions)
+	} else if err = admitter(a).checkForNewCluster(ctx); err == nil && ask != nil {
 		if a.admission.memberDeadline.IsZero() {
 			a.admission.memberDeadline = time.Now().Add(memberTimeout)
 		}

@@ -219,12 +219,12 @@ func (s inquirer) timeInquiry(ctx context.Context) {
 
 // ask repeats the question to one witness until it answers, or ctx is done.
 func (s inquirer) ask(ctx context.Context, nodeID string, doubted stamp) {
-	answer, err := courier{s.Store}.callWitness(ctx, nodeID, witnessRequest{Doubted: doubted})
+	answer, err := courier(s).callWitness(ctx, nodeID, witnessRequest{Doubted: doubted})
 	for failures := 1; err != nil; failures++ {
 		if !wakeup.Sleep(ctx, wakeup.Backoff(failures, minAskInterval, maxAskInterval)) {
 			return
 		}
-		answer, err = courier{s.Store}.callWitness(ctx, nodeID, witnessRequest{Doubted: doubted})
+		answer, err = courier(s).callWitness(ctx, nodeID, witnessRequest{Doubted: doubted})
 	}
 	s.witness.inquiry.update(func(e *evidence) {
 		e.answers[nodeID] = answer.Held

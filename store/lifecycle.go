@@ -214,14 +214,14 @@ func (s *Store) within(ctx context.Context, timeout time.Duration, f func(contex
 func (a attachment) Run(ctx context.Context) error {
 	defer a.endApplies()
 	defer a.endLifetime()
-	if !(admitter{a.Store}).awaitAdmission(ctx) {
+	if !admitter(a).awaitAdmission(ctx) {
 		return nil
 	}
 	a.goroutines.Go(a.applyQueue)
-	a.goroutines.Go(repeater{a.Store}.repeatFailedChanges)
-	a.goroutines.Go(repairer{a.Store}.repairFollowers)
-	a.goroutines.Go(inquirer{a.Store}.askWitnesses)
-	a.goroutines.Go(sweeper{a.Store}.dropStrays)
+	a.goroutines.Go(repeater(a).repeatFailedChanges)
+	a.goroutines.Go(repairer(a).repairFollowers)
+	a.goroutines.Go(inquirer(a).askWitnesses)
+	a.goroutines.Go(sweeper(a).dropStrays)
 	for _, serve := range a.servers {
 		a.goroutines.Go(serve)
 	}
@@ -231,10 +231,10 @@ func (a attachment) Run(ctx context.Context) error {
 		a.goroutines.Go(a.probeDatabase)
 		a.goroutines.Go(a.advanceBookmark)
 		a.goroutines.Go(a.checkReads)
-		a.goroutines.Go(courier{a.Store}.tellWitnesses)
-		a.goroutines.Go(courier{a.Store}.saveHeard)
+		a.goroutines.Go(courier(a).tellWitnesses)
+		a.goroutines.Go(courier(a).saveHeard)
 		if former := a.bookmarks.formerCluster; former != "" {
-			a.goroutines.Go(func() { sweeper{a.Store}.dropLeftovers(former) })
+			a.goroutines.Go(func() { sweeper(a).dropLeftovers(former) })
 		}
 	}
 	select {

@@ -23,9 +23,9 @@ import (
 // The check comes last, so a long Load delays no other call. The token is random, because a counter would go back with
 // a restored dump. Nothing depends on the session, which a pooler may change after each transaction.
 const (
-	// checkToken divides by zero if the token is gone, because SQL has no statement that only fails.
-	checkToken   = "SELECT 1 / count(*) FROM (SELECT FROM kv_fence WHERE token = $1 FOR SHARE) AS valid"
-	replaceToken = `SET LOCAL synchronous_commit = on; CREATE TABLE IF NOT EXISTS kv_fence (token text PRIMARY KEY);
+	// checkFence divides by zero if the token is gone, because SQL has no statement that only fails.
+	checkFence = "SELECT 1 / count(*) FROM (SELECT FROM kv_fence WHERE token = $1 FOR SHARE) AS valid"
+	raiseFence = `SET LOCAL synchronous_commit = on; CREATE TABLE IF NOT EXISTS kv_fence (token text PRIMARY KEY);
 		DELETE FROM kv_fence; INSERT INTO kv_fence VALUES ('%s')`
 
 	divisionByZero  = "22012" // This is PostgreSQL's error code for a failed check.
@@ -63,7 +63,7 @@ func (f *fence) settle(ctx context.Context) (*string, error) {
 		return token, nil
 	}
 	token := rand.Text() // Each attempt has its own, because this statement can be late too.
-	if _, err := f.pool.Exec(ctx, fmt.Sprintf(replaceToken, token)); err != nil {
+	if _, err := f.pool.Exec(ctx, fmt.Sprintf(raiseFence, token)); err != nil {
 		return nil, errors.New("cannot raise the fence: " + err.Error()) // Its code says nothing about a caller's rows.
 	}
 	f.token.Store(&token)
@@ -77,7 +77,7 @@ func (f *fence) commit(ctx context.Context, to sender, batch *pgx.Batch, end ...
 	if err != nil {
 		return err
 	}
-	batch.Queue(checkToken, *token)
+	batch.Queue(checkFence, *token)
 	for _, statement := range end {
 		batch.Queue(statement)
 	}

@@ -124,7 +124,10 @@ func (b *backend) SwapBookmark(ctx context.Context, old, next string) error {
 // IsEmpty bypasses the script, which refuses a server that has no bookmark yet.
 func (b *backend) IsEmpty(ctx context.Context) (bool, error) {
 	partitions := b.client.Scan(ctx, 0, b.nodeID+":partition-*", 0).Iterator()
-	return !partitions.Next(ctx), partitions.Err()
+	for range partitions.Vals(ctx) {
+		return false, nil
+	}
+	return true, partitions.Err()
 }
 
 // read returns the data of a key's last change, or "" if the key is absent.

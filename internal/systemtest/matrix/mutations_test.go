@@ -389,7 +389,7 @@ var mutations = []mutation{
 	},
 	{
 		defect: "a failed change is not repeated",
-		edits:  []edit{{"store/lifecycle.go", "a.goroutines.Go(repeater{a.Store}.repeatFailedChanges)", ""}},
+		edits:  []edit{{"store/lifecycle.go", "a.goroutines.Go(repeater(a).repeatFailedChanges)", ""}},
 		test:   "store.TestRepair_BringsAFailedWriteToAllReplicas", symptom: unequalReplicas,
 	},
 	{
@@ -463,7 +463,7 @@ var mutations = []mutation{
 	},
 	{
 		defect:  "a node keeps the changes of an assignment that it has missed",
-		edits:   []edit{{"store/lifecycle.go", "a.goroutines.Go(sweeper{a.Store}.dropStrays)", ""}},
+		edits:   []edit{{"store/lifecycle.go", "a.goroutines.Go(sweeper(a).dropStrays)", ""}},
 		test:    "internal/systemtest/stores.TestLeftovers_NodeKeepsNoRowsOfAnAssignmentThatItHasMissed",
 		symptom: anyFailure,
 	},
