@@ -36,8 +36,9 @@
 //     partitions cause them too.
 //   - A running node closes a link with a TCP reset, never with EOF. It closes links normally only
 //     during shutdown, after it has released its lease.
-//   - EOF counts only on a direct connection, where both ends see the same pair of addresses. A proxy
-//     could otherwise send EOF while the process runs.
+//   - EOF counts only on a direct connection, because a proxy can send it while the process runs. Both ends must see
+//     the same pair of addresses, and an urgent TCP byte must have crossed during the handshake. Where a firewall
+//     strips that byte, a failover waits for the lease.
 //   - A crash requires EOF on two links, reported within five seconds of each other. They must be two
 //     of this node's own links, or links of two different witnesses. One descriptor closed by mistake,
 //     or one faulty witness, is not enough.

@@ -29,8 +29,17 @@ type world struct {
 	reports        [linkCount]link // crash reports in flight to b; incarnation 0 means none
 	reportsExpired bool            // time has advanced past reportTTL
 	budget         faultBudget
-	proxied        bool
+	path           path
 }
+
+// path is what lies between x and the other nodes.
+type path string
+
+const (
+	noProxy          path = "no proxy"
+	visibleProxy     path = "a proxy with its own address"
+	transparentProxy path = "a transparent proxy"
+)
 
 const (
 	incarnations = 2 // of x
@@ -65,6 +74,7 @@ const (
 	noMutation      mutant = ""
 	resetIsEvidence mutant = "a reset counts as EOF"
 	anyPath         mutant = "EOF counts on a proxied connection"
+	sameAddresses   mutant = "equal addresses are enough"
 	closeWithEOF    mutant = "a running process closes links with EOF"
 	oneLink         mutant = "one link is enough"
 	anyIncarnation  mutant = "evidence applies to the node instead of the incarnation"
@@ -99,7 +109,7 @@ func (a address) String() string { return string(a) }
 // connPair returns the witness's end and x's end of a link.
 func (w *world) connPair() (witnessEnd, xEnd *fakeConn) {
 	witnessEnd, xEnd = &fakeConn{local: "b", remote: "x", linger: -1}, &fakeConn{local: "x", remote: "b", linger: -1}
-	if w.proxied {
+	if w.path == visibleProxy {
 		witnessEnd.remote, xEnd.remote = "proxy", "proxy"
 	}
 	return witnessEnd, xEnd
@@ -112,8 +122,8 @@ type state struct {
 	now   time.Duration
 }
 
-func initialState(budget faultBudget, proxied bool) state {
-	s := state{table: newTable(member("b", 1, topology.MemberAlive)), world: world{budget: budget, proxied: proxied}}
+func initialState(budget faultBudget, path path) state {
+	s := state{table: newTable(member("b", 1, topology.MemberAlive)), world: world{budget: budget, path: path}}
 	s.table.observe(member("c", 1, topology.MemberAlive))
 	s.table.observe(member("x", 1, topology.MemberAlive))
 	s.alive[0] = true
@@ -181,7 +191,8 @@ func (s *state) isEvidence(status linkStatus, mutation mutant) bool {
 	if status == linkEOF || mutation == resetIsEvidence {
 		err = io.EOF
 	}
-	direct := hello{}.withAddrs(xEnd).isDirect(witnessEnd) || mutation == anyPath
+	fromX := hello{gotUrgent: s.path == noProxy || mutation == sameAddresses}.withAddrs(xEnd)
+	direct := fromX.isDirect(witnessEnd) || mutation == anyPath
 	return classifyClose(context.Background(), nil, err).provesExit(direct)
 }
 
@@ -261,7 +272,7 @@ func (s state) linkFaultEvents(mutation mutant, yield func(string, state)) {
 		}
 		endAll("x closes all its links", xEnd.peerSees)
 		endAll("a firewall resets all links to x", linkReset)
-		if s.proxied {
+		if s.path != noProxy {
 			endAll("the proxy in front of x reloads", linkEOF)
 		}
 	}
@@ -278,13 +289,13 @@ func (s state) linkFaultEvents(mutation mutant, yield func(string, state)) {
 
 // explore returns the shortest history that violates the invariant, or nil, and the number of states
 // visited.
-func explore(budget faultBudget, proxied bool, mutation mutant) (counterexample []string, states int) {
+func explore(budget faultBudget, path path, mutation mutant) (counterexample []string, states int) {
 	type item struct {
 		state
 		parent *item
 		event  string
 	}
-	queue := []*item{{state: initialState(budget, proxied), event: "b and c have links to x/1"}}
+	queue := []*item{{state: initialState(budget, path), event: "b and c have links to x/1"}}
 	seen := make(map[string]bool)
 	for len(queue) > 0 && counterexample == nil {
 		it := queue[0]
@@ -315,12 +326,12 @@ var oneOfEach = faultBudget{kill: 1, start: 1, closeAll: 1, strayClose: 1, relin
 // The invariant holds in every history within the budget.
 func TestModel_RunningProcessIsNeverMarkedCrashed(t *testing.T) {
 	t.Parallel()
-	for _, proxied := range []bool{false, true} {
-		counterexample, states := explore(oneOfEach, proxied, noMutation)
+	for _, path := range []path{noProxy, visibleProxy, transparentProxy} {
+		counterexample, states := explore(oneOfEach, path, noMutation)
 		if counterexample != nil {
 			t.Errorf("after %d states:\n%s", states, strings.Join(counterexample, "\n"))
 		}
-		t.Logf("proxied %v: %d states", proxied, states)
+		t.Logf("%s: %d states", path, states)
 	}
 }
 
@@ -328,8 +339,11 @@ func TestModel_RunningProcessIsNeverMarkedCrashed(t *testing.T) {
 // crashed.
 func TestModel_DetectsEveryMutant(t *testing.T) {
 	t.Parallel()
-	for _, mutation := range []mutant{resetIsEvidence, anyPath, closeWithEOF, oneLink, anyIncarnation} {
-		counterexample, states := explore(oneOfEach, mutation == anyPath, mutation)
+	for mutation, path := range map[mutant]path{
+		resetIsEvidence: noProxy, anyPath: visibleProxy, sameAddresses: transparentProxy,
+		closeWithEOF: noProxy, oneLink: noProxy, anyIncarnation: noProxy,
+	} {
+		counterexample, states := explore(oneOfEach, path, mutation)
 		if counterexample == nil {
 			t.Errorf("no violation in %d states when %s: the rule is unnecessary or the model is incomplete",
 				states, mutation)

@@ -30,6 +30,18 @@ func TestMeta_MatchesTheGoldenFile(t *testing.T) {
 	}
 }
 
+func TestHello_OffersAnUrgentByte(t *testing.T) {
+	t.Parallel()
+	var encoded bytes.Buffer
+	if err := writeHello(&encoded, hello{UUID: "u-1", Incarnation: 7, Urgent: true, gotUrgent: true}); err != nil {
+		t.Fatal(err)
+	}
+	golden.Binary(t, "testdata/v18-hello-urgent.golden", encoded.Bytes())
+	if got, err := readHello(&encoded); !got.Urgent || got.gotUrgent || err != nil {
+		t.Errorf("got %+v, %v; want the offer, and no proof that the sender has claimed", got, err)
+	}
+}
+
 func TestHello_MatchesTheGoldenFile(t *testing.T) {
 	t.Parallel()
 	want := hello{UUID: "u-1", Incarnation: 7, Want: "u-2", Probe: true, Local: "10.0.0.1:1", Remote: "10.0.0.2:2"}

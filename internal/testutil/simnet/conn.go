@@ -35,7 +35,7 @@ type conn struct {
 	resetOnClose  atomic.Bool // set by SetLinger(0)
 }
 
-var _ net.Conn = (*conn)(nil)
+var _ netutil.UrgentConn = (*conn)(nil)
 
 func (c *conn) Read(b []byte) (int, error)  { return c.in.read(b) }
 func (c *conn) Write(b []byte) (int, error) { return c.out.write(b) }
@@ -57,6 +57,19 @@ func (c *conn) SetDeadline(t time.Time) error {
 
 // SetLinger mimics net.TCPConn.SetLinger: if sec is 0, Close resets the stream.
 func (c *conn) SetLinger(sec int) error { c.resetOnClose.Store(sec == 0); return nil }
+
+// SendUrgent marks the stream, and sends one ordinary byte. A proxy relays that byte, but not the mark.
+func (c *conn) SendUrgent() error {
+	c.out.hasUrgent.Store(true)
+	_, err := c.Write([]byte{'.'})
+	return err
+}
+
+// ReceiveUrgent reads the byte of SendUrgent, and reports whether the other end of this stream has sent it.
+func (c *conn) ReceiveUrgent() (bool, error) {
+	_, err := c.Read(make([]byte, 1))
+	return c.in.hasUrgent.Load(), err
+}
 
 // Close closes the stream. The peer reads the data in flight and then EOF, unless SetLinger requested
 // a reset.
@@ -92,6 +105,7 @@ type pipe struct {
 	from, to   string
 	reverse    *pipe // the opposite direction
 	fromDialer bool
+	hasUrgent  atomic.Bool // set by SendUrgent
 
 	mu                *sync.Mutex // shared with reverse
 	wake              sync.Cond
