@@ -66,6 +66,7 @@ import (
 //	AUTH_TOKEN           Security.AuthToken          the output of "head -c 32 /dev/urandom | base64"
 //	AUTH_READS           Security.AuthReads          true
 //	INSECURE             Security.Insecure           true
+//	ENCRYPTED_NETWORK    Security.EncryptedNetwork   true
 //	ALLOWED_CIDRS        Security.AllowedCIDRs       10.0.0.0/8,fd00::/8
 //	HTTP_NAMES           Security.HTTPNames          admin.example.com
 //	FORWARD_SERVICES     Security.ForwardServices    http
@@ -77,7 +78,8 @@ import (
 // prefer the same names with _FILE, such as CLUSTER_SECRET_FILE, which name a file that holds the value. Tokens
 // are required for your own handlers only if you wrap them with [ClusterKit.Authenticate].
 //
-// BOOTSTRAP=false is the same as no value, so "node-1" still creates a cluster unless it is told whom to join.
+// Without BOOTSTRAP, "node-1" creates a cluster if it is on loopback and is not told whom to join. BOOTSTRAP=false
+// forbids that.
 //
 // Commas separate the items of a list, and spaces around an item are ignored. An IPv6 address needs no brackets, so
 // "$(POD_IP):9001" works in any pod. WITHDRAW also sets ShutdownTimeout, to 21 s more, so that a longer wait for the
@@ -166,6 +168,7 @@ func envVariables(o *Options, files *TLS) []envVariable {
 		{"AUTH_TOKEN", "Security.AuthToken", into(&security.AuthToken, parseText)},
 		{"AUTH_READS", "Security.AuthReads", into(&security.AuthReads, parseBool)},
 		{"INSECURE", "Security.Insecure", into(&security.Insecure, parseBool)},
+		{"ENCRYPTED_NETWORK", "Security.EncryptedNetwork", into(&security.EncryptedNetwork, parseBool)},
 		{"ALLOWED_CIDRS", "Security.AllowedCIDRs", into(&security.AllowedCIDRs, listOf(parseText[string]))},
 		{"HTTP_NAMES", "Security.HTTPNames", into(&security.HTTPNames, listOf(parseText[string]))},
 		{"FORWARD_SERVICES", "Security.ForwardServices", into(&security.ForwardServices, listOf(parseText[string]))},

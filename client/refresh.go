@@ -331,7 +331,8 @@ func (c *Client) fetch(ctx context.Context, from source, wait time.Duration, onR
 	case http.StatusUnauthorized, http.StatusForbidden:
 		return &permanentError{
 			fmt.Errorf("GET /cluster returned %d: use WithSecret, or pass a token to WithAuthToken, and "+
-				"any certificate that the cluster requires to WithCertificates", resp.StatusCode),
+				"any certificate that the cluster requires to WithCertificates; a node without credentials "+
+				"serves only its own host, so give it a secret", resp.StatusCode),
 		}
 	case http.StatusBadRequest:
 		return errors.New("GET /cluster returned 400: if the node requires HTTPS, use WithCertificates or WithSecret")

@@ -13,11 +13,11 @@ import (
 	"github.com/skshohagmiah/clusterkit/internal/util/guard"
 )
 
-// Access configures authorization. With the zero value, any client may read, and only the node's owner
-// may run operations. The owner is a client that proves it can read the node's DataDir, either through
+// Access configures authorization. With the zero value, any client may read the topology, and only the node's owner
+// may read data or run operations. The owner is a client that proves it can read the node's DataDir, either through
 // the handshake of package localauth or with the token that OwnerToken returns.
 type Access struct {
-	// Authorize is called for every request that needs permission: operations and, if ProtectReads is set,
+	// Authorize is called for every request that needs permission: operations, data and, with ProtectReads,
 	// most reads. It returns nil to allow the request. An error that wraps access.ErrDenied results in status 403,
 	// and any other error in 401. The client receives the error text. Authorize is called concurrently and
 	// must not read the body.
@@ -37,6 +37,9 @@ type Access struct {
 	Policy *access.Policy
 	// AllowAnyone allows every client to run operations. It has no effect if Authorize is set.
 	AllowAnyone bool
+	// OwnHostOnly is for a node without credentials. [Handler.Enforce] refuses the clients of other hosts, and those
+	// of this host may read the custom data.
+	OwnHostOnly bool
 }
 
 // BearerTokens returns an Authorize function for [Access] that allows requests whose "Authorization:
@@ -119,7 +122,7 @@ func (a Access) check(w http.ResponseWriter, r *http.Request, required Permissio
 	if required == PermNone {
 		return r, nil
 	}
-	public := (required == PermRead || required == PermReadCustom) && !a.ProtectReads
+	public := a.isPublic(r, required)
 	client, err := a.authenticate(r, required, public)
 	if err != nil && public {
 		return r, nil // The request needs no credentials, so wrong ones only leave it unauthenticated.
@@ -134,6 +137,22 @@ func (a Access) check(w http.ResponseWriter, r *http.Request, required Permissio
 		return r, codeDenied.errorf("%s", client.Denial(action))
 	}
 	return r.WithContext(access.NewContext(r.Context(), client)), nil
+}
+
+// isPublic reports whether a request has a permission without any credentials.
+func (a Access) isPublic(r *http.Request, p Permission) bool {
+	return !a.ProtectReads && (p == PermRead || (p == PermReadCustom && a.OwnHostOnly && isFromOwnHost(r)))
+}
+
+// isFromOwnHost reports whether the client of a request runs on this machine. It asks the connection, because
+// middleware may have copied Request.RemoteAddr from a header. An unknown connection or address counts as remote.
+func isFromOwnHost(r *http.Request) bool {
+	conn := connOf(r).conn
+	if conn == nil {
+		return false
+	}
+	_, isUnixSocket := conn.LocalAddr().(*net.UnixAddr)
+	return isUnixSocket || localauth.IsSameHost(conn)
 }
 
 // authenticate returns the client of a request. A certificate that names a role decides alone, and a role's token
@@ -190,7 +209,8 @@ func (a Access) authenticate(r *http.Request, required Permission, public bool) 
 
 	// A certificate without a role often serves only for mutual TLS. If it does not suffice, the response
 	// therefore asks for a token.
-	maySuffice := required == PermData || (certificate.Role == access.DefaultRole && a.Policy.HasRoles())
+	isData := required == PermData || (required == PermReadCustom && !a.ProtectReads)
+	maySuffice := isData || (certificate.Role == access.DefaultRole && a.Policy.HasRoles())
 	if hasCertificate && maySuffice && !tokenDecides {
 		client, certificateErr := a.Policy.Client(certificate)
 		if certificateErr != nil {

@@ -10,7 +10,7 @@ import (
 
 func TestMinVersion_RefusesANodeThatIsOlderThanTheBackup(t *testing.T) {
 	t.Parallel()
-	h := newTestHandler(newFakeNode())
+	h := newHandlerWithAccess(nil, Access{AllowAnyone: true})
 	header, err := h.BackupHeader("")
 	if err != nil {
 		t.Fatal(err)

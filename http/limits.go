@@ -45,6 +45,7 @@ func Listener(l net.Listener, logger *slog.Logger) net.Listener {
 // connInfo holds the wrappers around a request's connection. A field is nil if the connection has no
 // such wrapper.
 type connInfo struct {
+	conn  net.Conn
 	limit *connlimit.Conn // counts the connection toward the Listener's limit
 	local *localauth.Conn // records whether the client authenticated as the node's owner
 	// mounted is true if the request is for the application's handler, whose connections have their own limit.
@@ -56,7 +57,7 @@ type connInfoKey struct{}
 // ConnContext is the ConnContext of a server from [NewServer]. It limits the send buffer, and lets [Access]
 // find the connection of a request.
 func ConnContext(ctx context.Context, c net.Conn) context.Context {
-	info := connInfo{limit: connlimit.Of(c), local: localauth.Of(c)}
+	info := connInfo{conn: c, limit: connlimit.Of(c), local: localauth.Of(c)}
 	info.limit.LimitSendBuffer()
 	return context.WithValue(ctx, connInfoKey{}, info)
 }

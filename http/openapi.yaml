@@ -6,8 +6,9 @@ info:
     GET and HEAD requests return a node's view of its cluster. POST requests run operations on the cluster. Unknown
     parameters and fields are rejected. Any node accepts an operation and responds with {"version": N}, the topology
     version that it has applied afterwards. An operation whose outcome is unknown can be retried. No endpoint adds a
-    node: nodes join through gossip, and the leader admits them. Operations require the header Authorization: Bearer
+    node: nodes join through gossip, and the leader admits them. Operations and data require the header Authorization: Bearer
     TOKEN, with the cluster's token. A node without a secret also has its own, in the file operator-token in its DataDir.
+    A node without any credentials responds to other hosts with status 403, except for /health and /ready.
     A cluster can also require the token for reads, except for /health, /ready, /join-info, /openapi.yaml and /ui.
     A node whose program declares no tables responds to /tables and the paths below it, /verify and /backup
     with status 404 and the code no_tables. The message names a node to ask instead.
@@ -383,7 +384,9 @@ paths:
         "503": {$ref: "#/components/responses/Error"}
   /data:
     get:
+      security: [{token: []}]
       summary: List the keys of the replicated metadata, or return the value of one key with an ETag
+      description: A node without any credentials requires no token from its own host.
       parameters: [{name: key, in: query, schema: {type: string, maxLength: 256}}]
       responses:
         "200": {description: Keys as JSON or one value, content: {application/json: {}, application/octet-stream: {}}}

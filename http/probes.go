@@ -23,11 +23,17 @@ type Requirement struct {
 // refusedKey marks the context of a probe whose connection does not meet its Requirement.
 type refusedKey struct{}
 
-// Enforce reports whether the connection of r meets the requirement, according to Request.TLS. If not, Enforce has
-// responded: to /health and /ready with only the status, and to any other path with an error.
+var errOtherHost = codeForbidden.errorf("this node has no credentials, so it serves only its own host: create a " +
+	"secret with `clusterkit keys generate`, and give it to every node as CLUSTER_SECRET (Security.Secret); " +
+	"INSECURE=true also lets other hosts in, but allows them every operation")
+
+// Enforce reports whether the connection of r meets Access.OwnHostOnly and, according to Request.TLS, the requirement.
+// If not, Enforce has responded: to /health and /ready with only the status, and to any other path with an error.
 func (h *Handler) Enforce(w http.ResponseWriter, r *http.Request, required Requirement) bool {
 	var refusal error
 	switch {
+	case h.config.Access.OwnHostOnly && !isFromOwnHost(r):
+		refusal = errOtherHost
 	case required.TLS && r.TLS == nil:
 		refusal = codeBadRequest.errorf("%s: use https://, and trust the cluster's authority", certs.HTTPSRequired)
 	case required.Certificate && (r.TLS == nil || len(r.TLS.VerifiedChains) == 0):

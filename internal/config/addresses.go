@@ -195,7 +195,7 @@ func IsForeign(addr string) bool {
 }
 
 // exposedOption returns the name and value of the option through which other machines may reach a port,
-// or "" if there is none. prefix is "Raft" or "Gossip".
+// or "" if there is none. prefix is "HTTP", "Raft" or "Gossip".
 func exposedOption(prefix, advertised, bind string) string {
 	switch {
 	case IsExposed(advertised):

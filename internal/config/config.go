@@ -7,6 +7,7 @@ import (
 	"log/slog"
 	"maps"
 	"net"
+	"os"
 	"slices"
 	"strconv"
 	"strings"
@@ -61,6 +62,9 @@ type Config struct {
 	Allowed Allowed
 	// Secrets are the parsed Secret. If there are any, TLS is set and names no files, and GossipKeys come from them.
 	Secrets []credential.Secret
+
+	// bootstrapObstacle says why a node that has Bootstrap only through its name must not create a cluster.
+	bootstrapObstacle string
 }
 
 // Member is one entry of InitialMembers: a node ID and the host:port of its HTTP API.
@@ -258,8 +262,10 @@ func (c *Config) setCluster(reject rejectFunc) {
 
 // setBootstrap parses InitialMembers and checks that the options do not mix Bootstrap with it or with JoinAddr.
 func (c *Config) setBootstrap(reject rejectFunc) {
-	if c.NodeID == "node-1" && c.JoinAddr == "" && len(c.InitialMembers) == 0 {
-		c.Bootstrap = true
+	if !c.Bootstrap && c.NodeID == "node-1" && c.JoinAddr == "" && len(c.InitialMembers) == 0 {
+		c.Bootstrap = true // Despite an obstacle, the node completes a bootstrap that DataDir has recorded.
+		// A program that reads the variable itself passes false as the zero value, so only the variable can tell.
+		c.bootstrapObstacle = c.obstacleToBootstrapByName(os.Getenv("BOOTSTRAP"))
 	}
 	if c.Bootstrap && c.JoinAddr != "" {
 		reject("Bootstrap and JoinAddr exclude each other: either create a cluster or join one")
@@ -291,6 +297,30 @@ func (c *Config) setBootstrap(reject rejectFunc) {
 		reject("BootstrapExpect %d: use more than half of the %d InitialMembers, or two clusters could form",
 			c.BootstrapExpect, len(c.BootstrapMembers))
 	}
+}
+
+// obstacleToBootstrapByName returns why the name node-1 does not suffice to create a cluster, or "" if it does.
+// variable is the value of BOOTSTRAP.
+func (c *Config) obstacleToBootstrapByName(variable string) string {
+	if isOn, err := strconv.ParseBool(strings.TrimSpace(variable)); err == nil && !isOn {
+		return "BOOTSTRAP is false"
+	}
+	if exposed := exposedOption("Raft", c.RaftAddr, c.RaftBindAddr); exposed != "" {
+		return exposed + " is not a loopback address"
+	}
+	return ""
+}
+
+// CheckFirstStart returns an error if the node must not start with a DataDir that belongs to no cluster. Suppose that
+// node-1 loses its volume while the other hosts are down. Its name alone would make it create a second cluster.
+func (c *Config) CheckFirstStart() error {
+	if c.bootstrapObstacle == "" {
+		return nil
+	}
+	return fmt.Errorf("%w: DataDir %s belongs to no cluster, and node-1 creates none because %s: if the cluster "+
+		"exists, mount the node's volume, or set JOIN_ADDR to the HTTP address of a member; for a new cluster, set "+
+		"INITIAL_MEMBERS on all nodes, or BOOTSTRAP=true for this one start (in Options: JoinAddr, InitialMembers, "+
+		"Bootstrap)", topology.ErrInvalid, c.DataDir, c.bootstrapObstacle)
 }
 
 // DiscoversMembers reports whether the nodes behind JoinAddr form a cluster if none of them has one.

@@ -20,7 +20,8 @@ func (c *Config) Describe() map[string]any {
 		"MinCopyTime": c.MinCopyTime.String(), "SlowStoreThreshold": c.SlowStoreThreshold.String(),
 		"RoleChangeTimeout": c.RoleChangeTimeout.String(), "Profile": c.Profile,
 		"CrashLinksOff": c.CrashLinksOff, "Insecure": c.Insecure, "AuthReads": c.AuthReads,
-		"AllowedCIDRs": c.AllowedCIDRs, "HTTPNames": c.HTTPNames, "TrustedOrigins": c.TrustedOrigins,
+		"EncryptedNetwork": c.EncryptedNetwork,
+		"AllowedCIDRs":     c.AllowedCIDRs, "HTTPNames": c.HTTPNames, "TrustedOrigins": c.TrustedOrigins,
 		"ClientLimits": c.ClientLimits, "TotalClientLimits": c.TotalClientLimits, "ForwardServices": c.ForwardServices,
 
 		// These are only summarized. The address of a service may have a password, and a grant has a part of a key.

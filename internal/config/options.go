@@ -72,6 +72,7 @@ type Options struct {
 	SlowStoreThreshold time.Duration
 	MinCopyTime        time.Duration
 	RoleChangeTimeout  time.Duration
+	EncryptedNetwork   bool
 }
 
 // Profile selects gossip timeouts for a type of network. See clusterkit.Profile.

@@ -11,6 +11,7 @@ import (
 
 	"github.com/skshohagmiah/clusterkit/internal/auth/access"
 	"github.com/skshohagmiah/clusterkit/internal/auth/credential"
+	"github.com/skshohagmiah/clusterkit/internal/topology"
 )
 
 const (
@@ -186,6 +187,39 @@ func (c *Config) APISecurity() HTTPSecurity {
 		return cmp.Or(c.HandlerSecurity(), HTTPS)
 	}
 	return c.HandlerSecurity()
+}
+
+// ServesOnlyOwnHost reports whether the node refuses the clients of other hosts at HTTPAddr. It does if it has neither
+// Insecure nor any credential by which it could tell such clients apart. The address makes no difference, because
+// people write 0.0.0.0 out of habit.
+func (c *Config) ServesOnlyOwnHost() bool {
+	return !c.Insecure && c.TLS == nil && c.Authorize == nil && c.tokenOption() == ""
+}
+
+// IsHTTPExposed reports whether other machines may be able to reach HTTPAddr.
+func (c *Config) IsHTTPExposed() bool { return exposedOption("HTTP", c.HTTPAddr, c.HTTPBindAddr) != "" }
+
+// CheckTokensEncrypted returns an error if clients would send their tokens over a network that anyone on it can read.
+func (c *Config) CheckTokensEncrypted() error {
+	option := c.tokenOption()
+	if option == "" || !c.IsHTTPExposed() || c.APISecurity() != HTTPPlain || c.EncryptedNetwork || c.Insecure {
+		return nil
+	}
+	return fmt.Errorf("%w: %s would cross the network unencrypted, because %s is not a loopback address: set "+
+		"CLUSTER_SECRET, or TLS_HTTP=https with your own certificates; if a mesh, a VPN or a proxy encrypts that "+
+		"traffic, set ENCRYPTED_NETWORK=true (in Options.Security: Secret, TLS.HTTP, EncryptedNetwork)",
+		topology.ErrInvalid, option, exposedOption("HTTP", c.HTTPAddr, c.HTTPBindAddr))
+}
+
+// tokenOption names an option that lists a token, or returns "" if there is none.
+func (c *Config) tokenOption() string {
+	switch {
+	case c.AuthToken != "":
+		return "Security.AuthToken"
+	case slices.ContainsFunc(c.Roles, func(r access.Role) bool { return len(r.Tokens) > 0 }):
+		return "the tokens of Security.Roles"
+	}
+	return ""
 }
 
 // CertificateHosts returns the names and IP addresses of this node that a certificate from a secret is valid for.

@@ -73,7 +73,7 @@ func TestBindAddr_ClusterWorksBehindProxies(t *testing.T) {
 
 func TestBindAddr_DefaultsToAllInterfacesWithAllowedCIDRs(t *testing.T) {
 	t.Parallel()
-	o := config.Options{NodeID: "node-1", RaftAddr: "192.0.2.7:0", Insecure: true}
+	o := config.Options{NodeID: "node-1", RaftAddr: "192.0.2.7:0", Insecure: true, Bootstrap: true}
 	// Without AllowedCIDRs the node waits, because the machine may still get the address.
 	node := create(t, o)
 	if err := node.Start(); err != nil {
@@ -96,7 +96,7 @@ func TestBindAddr_NodeReachesItselfWithoutHairpinning(t *testing.T) {
 	t.Parallel()
 	node := start(t, config.Options{
 		NodeID: "node-1", RaftAddr: "192.0.2.7:0", RaftBindAddr: "127.0.0.1:0", Insecure: true,
-		AllowedCIDRs: []string{"192.0.2.0/24"},
+		AllowedCIDRs: []string{"192.0.2.0/24"}, Bootstrap: true,
 	})
 	awaitTopology(t, node, "the registration", func(topo *topology.Topology) bool { return topo.Active("node-1") })
 	record := node.Topology().Node("node-1")

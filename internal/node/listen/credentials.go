@@ -114,6 +114,7 @@ func (p *Ports) HTTPAccess() ckhttp.Access {
 	settings := ckhttp.Access{
 		ProtectReads: p.config.AuthReads,
 		AllowAnyone:  p.config.Insecure,
+		OwnHostOnly:  p.config.ServesOnlyOwnHost(),
 		OwnerToken:   p.operatorToken,
 		Policy:       p.policy,
 		Certificate:  p.identifyCertificate,

@@ -125,19 +125,14 @@ func (p *Ports) AdvertisedHTTPAddr(boundAddr string) string {
 // LogHTTPExposure logs who can operate the cluster if HTTPAddr is reachable from other hosts.
 // It logs nothing if the API is properly protected.
 func (p *Ports) LogHTTPExposure() {
-	if !config.IsExposed(p.config.HTTPAddr) && !config.IsExposed(p.config.HTTPBindAddr) {
+	if !p.config.IsHTTPExposed() {
 		return
 	}
-	encrypted := p.config.APISecurity() != config.HTTPPlain
-	settings := p.HTTPAccess()
-	switch {
-	case p.config.AuthToken != "" && !encrypted:
-		p.logger.Warn("AuthToken crosses the network unencrypted: set Security.TLS.HTTP, or listen on loopback "+
-			"behind a TLS proxy", "http", p.config.HTTPAddr)
-	case p.policy.HasTokens() && !encrypted:
-		p.logger.Warn("the tokens of Roles cross the network unencrypted: set Security.TLS.HTTP, or listen on "+
-			"loopback behind a TLS proxy", "http", p.config.HTTPAddr)
-	case settings.Authorize != nil: // The API is protected.
+	switch settings := p.HTTPAccess(); {
+	case settings.OwnHostOnly:
+		p.logger.Info("the node has no credentials, so it serves only its own host: set Security.Secret to serve others",
+			"http", p.config.HTTPAddr)
+	case settings.Authorize != nil || p.policy.HasTokens(): // The API is protected.
 	case settings.AllowAnyone:
 		p.logger.Warn("any client that reaches HTTPAddr can operate the cluster: set Security.AuthToken",
 			"http", p.config.HTTPAddr)

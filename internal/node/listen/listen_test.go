@@ -22,12 +22,13 @@ func TestStart_LogsWhoMayOperate(t *testing.T) {
 		{func(o *config.Options) { o.HTTPAddr = "127.0.0.1:8080" }, ""},
 		{func(o *config.Options) { o.HTTPAddr = "localhost:8080" }, ""},
 		{func(o *config.Options) { o.HTTPAddr = ":8080" },
+			"level=INFO msg=\"the node has no credentials, so it serves only its own host"},
+		{func(o *config.Options) { o.HTTPAddr, o.TLS = ":8080", &config.TLS{CA: "ca", Cert: "cert", Key: "key"} },
 			"level=INFO msg=\"operations over HTTP need read access to DataDir"},
 		{func(o *config.Options) { o.HTTPAddr, o.Insecure = "10.0.0.5:8080", true },
 			"level=WARN msg=\"any client that reaches HTTPAddr can operate the cluster"},
 		{func(o *config.Options) { o.HTTPAddr, o.AuthToken = "127.0.0.1:8080", testToken }, ""},
-		{func(o *config.Options) { o.HTTPAddr, o.AuthToken = ":8080", testToken },
-			"level=WARN msg=\"AuthToken crosses the network unencrypted"},
+		{func(o *config.Options) { o.HTTPAddr, o.AuthToken, o.EncryptedNetwork = ":8080", testToken, true }, ""},
 		{func(o *config.Options) {
 			o.HTTPAddr, o.AuthToken, o.TLS = ":8080", testToken, &config.TLS{
 				CA: "ca", Cert: "cert", Key: "key", HTTP: config.HTTPS,
