@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"slices"
 	"sync/atomic"
 	"testing"
 	"testing/synctest"
@@ -18,11 +19,11 @@ import (
 	"github.com/skshohagmiah/clusterkit/topology"
 )
 
-// electionCluster has three nodes with one partition, whose table files a test can replace by older ones.
+// electionCluster starts with three nodes and one partition, whose table files a test can replace by older ones.
 type electionCluster struct {
 	*clustertest.Cluster[*replica.Table[int]]
 	t         *testing.T
-	tableDirs [3]string
+	tableDirs [4]string
 	losses    atomic.Int64
 }
 
@@ -128,6 +129,65 @@ func TestElection_RecordsALossBeforeALateReplicaIsOverwritten(t *testing.T) {
 
 		if c.losses.Load() == 0 || len(c.rollbacks(0)) == 0 {
 			c.t.Errorf("the cluster names %v after %d losses, want some of both", c.rollbacks(0), c.losses.Load())
+		}
+	})
+}
+
+// splitWithout replaces the replica of a node that is down, splits the partition, and starts that node again.
+func (c *electionCluster) splitWithout(late int) {
+	others := slices.DeleteFunc([]int{0, 1, 2}, func(node int) bool { return node == late })
+	c.Restart(others...)
+	c.WaitHealthy()
+	c.Restart(3)
+	time.Sleep(2 * time.Minute) // The cluster heals.
+	c.must(c.Node(3).Admin().SplitPartitions(c.t.Context(), 2))
+	if p := attach.Of(c.Node(3)).Topology().Partitions[1]; len(p.Absentees) != 1 || c.losses.Load() > 0 {
+		c.t.Fatalf("the absentees are %+v after %d losses, want one and none", p.Absentees, c.losses.Load())
+	}
+	c.Restart(late)
+	c.WaitHealthy()
+	if p := attach.Of(c.Node(3)).Topology().Partitions[1]; len(p.Absentees) > 0 {
+		c.t.Fatalf("the cluster still waits for %+v", p.Absentees)
+	}
+}
+
+func TestElection_RecordsNoLossForAWriteInFlightThatMissedASplit(t *testing.T) {
+	runElection(t, func(c *electionCluster) {
+		c.writeUpTo(0, 1)
+		primary := slices.Index([]string{"node-0", "node-1", "node-2"}, c.Node(0).Snapshot().Partitions[0].Primary)
+		c.Cut(primary, (primary+1)%3)
+		c.Cut(primary, (primary+2)%3)
+		ctx, cancel := context.WithTimeout(c.t.Context(), 20*time.Millisecond)
+		defer cancel()
+		if err := c.App(primary).Set(ctx, "key", 2); err == nil {
+			c.t.Fatal("a write succeeded without the followers")
+		}
+		c.Kill(0, 1, 2)
+		c.Heal()
+
+		c.splitWithout(primary)
+
+		c.wantValue(primary, 1)
+		if named := c.rollbacks(3); c.losses.Load() > 0 || len(named) > 0 {
+			c.t.Errorf("the cluster names %v after %d losses, want neither", named, c.losses.Load())
+		}
+	})
+}
+
+func TestElection_RecordsALossOfAReplicaThatMissedASplit(t *testing.T) {
+	runElection(t, func(c *electionCluster) {
+		c.writeUpTo(0, 1)
+		restore := c.backUp(0, 1)
+		c.writeUpTo(0, 10)
+		c.Kill(0, 1, 2)
+		restore()
+
+		c.splitWithout(2)
+
+		for _, p := range attach.Of(c.Node(3)).Topology().Partitions {
+			if p.Losses != 1 {
+				c.t.Errorf("%s has %d losses, want 1", p.ID, p.Losses)
+			}
 		}
 	})
 }

@@ -53,22 +53,29 @@ func (n *Node) TopologyVersion() uint64 {
 	return n.topology.Version
 }
 
+// PositionsTopology returns the newest topology whose requests Position and Committed can answer, or nil. That is the
+// last applied one, unless a split waits for such an answer.
+func (n *Node) PositionsTopology() *topology.Topology {
+	if n.splitAwaitsReport() {
+		return n.nextTopology
+	}
+	return n.topology
+}
+
 // Position returns the end of the local log of a partition. The partition may be the child of a split
 // that the node has not applied yet.
 func (n *Node) Position(index int) replog.Position {
-	if len(n.partitions) == 0 {
-		return replog.Position{}
-	}
-	p := n.partitions[index%len(n.partitions)]
+	p := n.parentOf(index)
 	if p == nil || p.state == partitionDropping {
 		return replog.Position{}
 	}
 	return p.Log().At(p.replica.Stored())
 }
 
-// Committed returns the last entry of the local log of a partition that is known to be committed.
+// Committed returns the last entry of the local log of a partition that is known to be committed. As for
+// Position, the partition may be a child.
 func (n *Node) Committed(index int) replog.Position {
-	p := n.partition(index)
+	p := n.parentOf(index)
 	if p == nil || p.state == partitionDropping {
 		return replog.Position{}
 	}
@@ -104,8 +111,18 @@ func (n *Node) Span(index int) (kv.Span, bool) {
 // A failover during step 1 aborts the split, and no node sees the new layout. A later one is an ordinary failover of
 // the children. A replica that was removed before the split may apply uncommitted entries in step 2. If the node gets
 // that partition again, the primary does not have those entries and sends a snapshot. Nor can the replica win an
-// election against an in-sync one, which has an entry of a later epoch.
+// election against an in-sync one, which has an entry of a later epoch. Only the report of a replica that
+// has missed an election is compared with an earlier position, so it comes first; see splitAwaitsReport.
 func (n *Node) continueLayoutChange() {
+	if n.splitAwaitsReport() {
+		for _, p := range n.partitions {
+			if p != nil && p.state == partitionActive {
+				p.suspend()
+			}
+		}
+		n.effects.StateChanged = true
+		return
+	}
 	writing := n.storage.layoutBatch != nil || (n.storage.inFlight != nil && n.storage.inFlight.Flush)
 	if n.nextTopology == nil || writing || n.repairs.IsPatching() {
 		return
@@ -134,6 +151,15 @@ func (n *Node) continueLayoutChange() {
 	}
 	n.storage.layoutBatch = batch
 	n.effects.StorageReady = true
+}
+
+// splitAwaitsReport reports whether the cluster must learn the position of a replica before the node may split it.
+//
+// Suppose that a primary fails with a write in flight, and misses both an election and a split. Its own split would
+// commit that write, also on disk, and the cluster would conclude that the election has lost it.
+func (n *Node) splitAwaitsReport() bool {
+	isAbsentee := func(p *topology.Partition) bool { return p.Absentee(n.config.NodeID) != nil }
+	return n.nextTopology != nil && slices.ContainsFunc(n.nextTopology.Partitions, isAbsentee)
 }
 
 // parentOf returns the local replica that holds the keys of a partition of a later layout, or nil.

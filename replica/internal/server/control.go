@@ -40,7 +40,8 @@ func (s *Server) Position(
 	err = s.await(ctx, func() bool {
 		last = reportedPosition(s.engine.Replication.Position(partition))
 		committed = reportedPosition(s.engine.Replication.Committed(partition))
-		return s.engine.Replication.TopologyVersion() >= version
+		t := s.engine.Replication.PositionsTopology()
+		return t != nil && t.Version >= version
 	})
 	return last, committed, err
 }

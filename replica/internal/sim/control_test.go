@@ -180,7 +180,17 @@ func (p *process) propose(command fsm.Command) {
 // report sends the node's impairment, positions and drained roles to the control plane.
 func (p *process) report() {
 	p.reportDue = !p.reachesControl()
-	if p.reportDue || p.view == nil {
+	if p.reportDue {
+		return
+	}
+	if t := p.engine.Replication.PositionsTopology(); t != nil && t != p.engine.Replication.Topology() {
+		for _, assignment := range t.Partitions { // A split waits for these.
+			if assignment.NeedsPosition(p.id) {
+				p.reportPosition(assignment)
+			}
+		}
+	}
+	if p.view == nil {
 		return
 	}
 	if impairment := p.engine.Replication.Lag().Disk().Impairment(); impairment != p.reported {
