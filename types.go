@@ -182,6 +182,7 @@ type NodeIntent = topology.NodeIntent
 //   - MinInSyncReplicas int: the in-sync replicas, including the primary, that a partition needs to
 //     accept writes. It is capped at the replication factor. ResetToDefault removes the
 //     setting. Default: 1 until the partition first has three in-sync replicas, and then 2.
+//     With three or more replicas and initial members, it is 2 from the start.
 //   - BalanceBy BalanceBy: what the planner evens out when it moves primary roles. Default: BalanceByLoad.
 type Settings = topology.Settings
 

@@ -59,8 +59,8 @@ type Settings struct {
 	ReplicationFactor int `json:",omitempty"`
 	// MinInSyncReplicas is the number of in-sync replicas, including the primary, that a partition needs to accept
 	// writes, to tables and to the program's own store. It is at most 16, and is capped at the replication factor. By
-	// default a partition needs 1 until it first has three in-sync replicas, and 2 from then on. [ResetToDefault]
-	// restores the default.
+	// default a partition needs 1 until it first has three in-sync replicas, and 2 from then on. With three or more
+	// replicas and initial members, it needs 2 from the start. [ResetToDefault] restores the default.
 	MinInSyncReplicas int `json:",omitempty"`
 	// BalanceBy is what the planner evens out when it moves primary roles. The default is BalanceByLoad.
 	BalanceBy BalanceBy `json:",omitempty"`

@@ -28,6 +28,7 @@ type Partition struct {
 	// Move is the move in progress, or nil. A partition has at most one move at a time.
 	Move *Move
 	// ReachedThreeReplicas raises the default of [Topology.MinInSyncReplicas] to 2. The child of a split inherits it.
+	// A cluster that bootstraps from three or more initial members starts with it.
 	ReachedThreeReplicas bool `json:",omitempty"`
 	// Lost reports whether the partition has lost every in-sync replica, and either they were volatile or an operator
 	// has accepted the loss. It then resumes from the newest remaining replica, or empty if there is none.

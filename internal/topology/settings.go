@@ -6,8 +6,8 @@ import "slices"
 // An [Election] waits for the same number.
 //
 // The default starts at 1, and becomes 2 once p has had three in-sync replicas; see [Topology.HasReachedThreeReplicas].
-// A cluster that grows therefore accepts writes while it copies. Settings.MinInSyncReplicas replaces the default
-// immediately, and is capped at the replication factor.
+// A cluster that grows therefore accepts writes while it copies. One that bootstraps from three or more initial members
+// starts at 2. Settings.MinInSyncReplicas replaces the default immediately, and is capped at the replication factor.
 func (t *Topology) MinInSyncReplicas(p *Partition) int {
 	switch {
 	case t.Settings.MinInSyncReplicas > 0:
@@ -37,16 +37,33 @@ func (t *Topology) EventualMinInSync() int {
 // isSizedForThreeReplicas reports whether the replication factor and the number of members are both at least 3.
 // Members that are down count, and the cluster keeps their records for as long as the result depends on them.
 func (t *Topology) isSizedForThreeReplicas() bool {
-	members := 0
+	return t.isSizedForThreeReplicasWith(len(t.UnseenMembers))
+}
+
+// isSizedForThreeReplicasWith assumes the given number of members that have no record.
+func (t *Topology) isSizedForThreeReplicasWith(members int) bool {
 	for _, n := range t.Nodes {
+		if members >= MinResilientNodes { // Every write asks, so do not visit all nodes.
+			break
+		}
 		if n.Intent != IntentLeave && !n.ForwardOnly {
 			members++
 		}
-		if members == MinResilientNodes { // Every write asks, so do not visit all nodes.
-			return t.Config.ReplicationFactor >= MinResilientNodes
-		}
 	}
-	return false
+	return min(members, t.Config.ReplicationFactor) >= MinResilientNodes
+}
+
+// StillUnseenMembers returns the next value of Topology.UnseenMembers. A member leaves that list when it registers.
+// The whole list ends once it no longer decides whether the cluster is sized for three replicas.
+//
+// Suppose that node-1 to node-5 are listed, and three of them start. If two of those leave later, the minimum falls
+// to 1 as in any other cluster, although node-4 and node-5 have never come.
+func (t *Topology) StillUnseenMembers() []string {
+	unseen := slices.DeleteFunc(slices.Clone(t.UnseenMembers), func(id string) bool { return t.Node(id) != nil })
+	if t.isSizedForThreeReplicasWith(0) || !t.isSizedForThreeReplicasWith(len(unseen)) {
+		return nil
+	}
+	return unseen
 }
 
 // LacksMinimum reports whether fewer than [Topology.MinInSyncReplicas] in-sync replicas of p can store a write.

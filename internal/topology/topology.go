@@ -39,6 +39,9 @@ type Topology struct {
 	ClusterVersion int `json:"cluster_version"`
 	// Nodes is sorted by ID.
 	Nodes []*Node `json:"nodes"`
+	// UnseenMembers has the IDs of the initial members that have never registered, while the default minimum of
+	// in-sync replicas depends on them. They count like members that are down. See [Topology.StillUnseenMembers].
+	UnseenMembers []string `json:"unseen_members,omitempty"`
 	// BootstrapNode is the last node that registered with options that bootstrap a cluster. It outlives the node's
 	// record. The voters call its address, so that it cannot start a second cluster after it is reinstalled.
 	BootstrapNode NodeAddress `json:"bootstrap_node,omitzero"`

@@ -87,6 +87,7 @@ func (d *draft) applyCommand(c Command) Outcome {
 func (d *draft) completeEntry() {
 	d.completeEnabledTables()
 	d.forgetUndeclaredSingletons()
+	d.next.UnseenMembers = d.next.StillUnseenMembers()
 	d.completePartitions()
 	if d.next.Splitting != nil && d.affectsAllPartitions() { // A store that is down may have left the in-sync sets.
 		d.abortSplitIfBlocked()
@@ -99,7 +100,8 @@ func (d *draft) completeEntry() {
 
 // affectsAllPartitions reports whether the entry has changed something on which the rules of any partition depend.
 func (d *draft) affectsAllPartitions() bool {
-	return d.nodesCloned || d.next.Settings != d.base.Settings || d.next.Config != d.base.Config
+	return d.nodesCloned || d.next.Settings != d.base.Settings || d.next.Config != d.base.Config ||
+		len(d.next.UnseenMembers) != len(d.base.UnseenMembers)
 }
 
 // completePartitions applies the rules for the flags of replicas. It skips the partitions that the entry cannot
@@ -191,6 +193,9 @@ func (d *draft) cloneNodes() {
 	}
 }
 
+// initialMembersVersion is the first cluster version in which the initial members raise the minimum for writes.
+const initialMembersVersion = 14
+
 func (c Bootstrap) apply(d *draft) Outcome {
 	if d.next.Bootstrapped() {
 		return unchanged("the cluster is already bootstrapped")
@@ -205,9 +210,15 @@ func (c Bootstrap) apply(d *draft) Outcome {
 	d.next.InitialPartitions = c.Config.PartitionCount
 	d.next.Buckets = cmp.Or(c.Config.Buckets, DefaultBuckets(c.Config.PartitionCount))
 	d.next.Hash = c.Hash
+	if d.next.ClusterVersion >= initialMembersVersion {
+		d.next.UnseenMembers = c.Members
+	}
+	needsTwo := len(d.next.StillUnseenMembers()) > 0
 	d.next.Partitions = make([]*topology.Partition, c.Config.PartitionCount)
 	for i := range d.next.Partitions {
-		d.next.Partitions[i] = &topology.Partition{ID: topology.PartitionID(i), Index: i, Version: d.index}
+		d.next.Partitions[i] = &topology.Partition{
+			ID: topology.PartitionID(i), Index: i, Version: d.index, ReachedThreeReplicas: needsTwo,
+		}
 	}
 	if c.TokensAt != 0 {
 		d.raiseTokens(c.TokensAt, 0)

@@ -111,6 +111,10 @@ func (c RemoveNode) apply(d *draft) Outcome {
 		d.next.BootstrapNode = topology.NodeAddress{}
 		return changed()
 	}
+	if i := slices.Index(d.next.UnseenMembers, c.Node); i >= 0 {
+		d.next.UnseenMembers = slices.Delete(slices.Clone(d.next.UnseenMembers), i, i+1)
+		return changed()
+	}
 	n, rejection := d.lookupNode(c.Node, c.UUID)
 	if n == nil {
 		return rejection

@@ -53,6 +53,9 @@ type Bootstrap struct {
 	// TokensAt is the wall clock of the bootstrap node, in Unix milliseconds. The fencing tokens start there, above
 	// those of earlier clusters; see tokens.go. If it is 0, the first epoch is 1.
 	TokensAt int64 `json:",omitempty"`
+	// Members has the IDs of the initial members, if they are known. With three or more, and as many replicas, a write
+	// needs two in-sync replicas from the start. It requires cluster version 14.
+	Members []string `json:",omitempty"`
 }
 
 // Validate checks every field. The error names the first invalid field and its allowed values.

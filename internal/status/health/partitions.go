@@ -103,6 +103,9 @@ func missingReplicas(t *topology.Topology) (problems []public.Problem) {
 	}
 	advice := awaitReplicasAdvice
 	switch {
+	case len(t.UnseenMembers) > 0:
+		advice = "start any node that is down, and the initial members that have never joined (" +
+			strings.Join(t.UnseenMembers, ", ") + "), or give those up with clusterkit remove"
 	case len(t.Nodes) < t.Config.ReplicationFactor:
 		advice = fmt.Sprintf("add nodes, because the cluster has only %d", len(t.Nodes))
 	case t.Pause != nil && t.Pause.Reason == topology.PauseOperator:

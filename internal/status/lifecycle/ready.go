@@ -297,7 +297,15 @@ func awaitsCopy(t *topology.Topology, p *topology.Partition, nodeID string, isNe
 	isInSync := func(q *topology.Partition) bool { return q.Replica(nodeID) != nil && q.Replica(nodeID).Intact() }
 	isExcused := local != nil && local.CopyFailed() &&
 		(slices.ContainsFunc(p.Replicas, failsElsewhere) || slices.ContainsFunc(t.Partitions, isInSync))
-	return (local != nil && local.NeedsCopy() && !isExcused) || (isNewOwner && t.LacksRedundancy(p))
+	awaitsOthers := isNewOwner && (t.LacksRedundancy(p) || refusesFirstWrites(t, p, t.Node(nodeID)))
+	return (local != nil && local.NeedsCopy() && !isExcused) || awaitsOthers
+}
+
+// refusesFirstWrites reports whether a new cluster refuses the node's writes to p until another initial member has a
+// copy. OnPartitionChange alone is no reason to wait: such a program need not call Write, and its copies take seconds.
+func refusesFirstWrites(t *topology.Topology, p *topology.Partition, self *topology.Node) bool {
+	return len(t.UnseenMembers) > 0 && t.LacksMinimum(p) && self != nil &&
+		(self.HasTables || self.StoreUsesWrite || self.Hooks&topology.HookTransition != 0)
 }
 
 // allNodesMustCatchUp reports whether all partitions accept writes, but each active node with replicas has one that
@@ -321,6 +329,9 @@ func allNodesMustCatchUp(t *topology.Topology) bool {
 // describeCopies names one copy of the given partitions. It prefers a failed one, because that may need an operator.
 func describeCopies(t *topology.Topology, partitions []*topology.Partition) string {
 	var running, waiting string
+	if len(t.UnseenMembers) > 0 && t.DataNodeCount() < 2 {
+		return "a write needs two nodes: start one of " + strings.Join(t.UnseenMembers, ", ")
+	}
 	for _, p := range partitions {
 		for _, r := range p.Replicas {
 			switch {
