@@ -117,6 +117,10 @@ func (h *Handler) collect(out chan<- prometheus.Metric) {
 	s.collectWorkloads(h.node.WorkloadStats())
 	consensus := h.node.Consensus()
 	s.collectConsensus(consensus)
+	if t.Bootstrapped() {
+		s.send(prometheus.GaugeValue, "cluster_info", "Always 1; the label identifies the node's cluster.", 1,
+			[]string{"cluster_id"}, []string{t.ClusterID})
+	}
 	s.collectPartitions(t)
 	s.collectLoad(t, consensus.State == "leader")
 	s.collectOperations(t)

@@ -40,6 +40,10 @@ groups:
       - record: job:clusterkit_data_losses:per_partition
         expr: max by (job) (clusterkit_data_losses_total / sum without (state) (clusterkit_partitions))
 
+      # The series of an ID continues when the nodes get new addresses.
+      - record: job_cluster_id:clusterkit_cluster_info:group
+        expr: group by (job, cluster_id) (clusterkit_cluster_info unless on (job, instance) up == 0)
+
       # After the plain case come a crash loop, a quorum that has returned to a cluster whose calls still fail, and a
       # wrong configuration. The third keeps the page open until ClusterKitCritical takes over.
       - alert: ClusterKitDown
@@ -107,6 +111,23 @@ groups:
           summary: "{{ $labels.job }}: a partition resumed from a replica that may be missing acknowledged writes"
           description: "The logs name the partition and the reason. Restore the data from its source or a backup."
           runbook_url: https://github.com/skshohagmiah/clusterkit/blob/main/docs/problems.md#writes-may-be-lost
+
+      # Nodes that all start without their data form a new cluster, which is healthy. The alert fires for an hour after
+      # an ID has first appeared, if another ID of the last week is gone.
+      - alert: ClusterKitReplaced
+        expr: |
+          (
+            job_cluster_id:clusterkit_cluster_info:group
+              unless last_over_time(job_cluster_id:clusterkit_cluster_info:group[7d] offset 1h)
+          ) and on (job) (
+            last_over_time(job_cluster_id:clusterkit_cluster_info:group[7d])
+              unless job_cluster_id:clusterkit_cluster_info:group
+          )
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $labels.job }}: the new cluster {{ $labels.cluster_id }} has replaced the previous one"
+          description: "The nodes have started without their data. Stop them, and look for their data directories."
+          runbook_url: https://github.com/skshohagmiah/clusterkit/blob/main/docs/problems.md#clusterkitreplaced
 
       # Calls can fail in a sound cluster, for example from overload. The three parts are the calls of a table that
       # gave up, the requests that its primaries refused, which include those of outside clients, and routed requests.

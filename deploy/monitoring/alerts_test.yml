@@ -393,3 +393,38 @@ tests:
         expr: 'count by (alertname, kind) (ALERTS{alertstate="firing"})'
         exp_samples: [{labels: '{alertname="ClusterKitDegraded", kind="leave_blocked"}', value: 1}]
       - {eval_time: 35m, expr: *firing}
+
+  - name: all nodes come back empty, after a gap and at new addresses
+    interval: 1m
+    input_series:
+      - {series: 'clusterkit_cluster_info{job="kv", instance="a", cluster_id="old"}', values: '1x9 stale'}
+      - {series: 'clusterkit_cluster_info{job="kv", instance="b", cluster_id="new"}', values: '_x30 1x70'}
+      - {series: 'clusterkit_cluster_info{job="kv", instance="c", cluster_id="new"}', values: '_x31 1x69'}
+    promql_expr_test:
+      - {eval_time: 29m, expr: &replaced 'count by (job, cluster_id) (ALERTS{alertname="ClusterKitReplaced"})'}
+      - {eval_time: 30m, expr: *replaced, exp_samples: &new [{labels: '{job="kv", cluster_id="new"}', value: 1}]}
+      - {eval_time: 89m, expr: *replaced, exp_samples: *new}
+      - {eval_time: 91m, expr: *replaced}
+
+  - name: a node comes back empty between two scrapes, and then with its data
+    interval: 1m
+    input_series:
+      - {series: 'clusterkit_cluster_info{job="kv", instance="a", cluster_id="old"}', values: '1x69 stale _x9 1x9'}
+      - {series: 'clusterkit_cluster_info{job="kv", instance="a", cluster_id="new"}', values: '_x70 1x9 stale'}
+    promql_expr_test:
+      - {eval_time: 70m, expr: *replaced, exp_samples: *new}
+      - {eval_time: 81m, expr: *replaced}
+
+  - name: a first start, a restart, a rollout that adds the metric, and separate clusters replace nothing
+    interval: 1m
+    input_series:
+      - {series: 'clusterkit_cluster_info{job="first", instance="a", cluster_id="1"}', values: '_x20 1x30'}
+      - {series: 'clusterkit_cluster_info{job="restart", instance="a", cluster_id="2"}', values: '1x9 stale'}
+      - {series: 'clusterkit_cluster_info{job="restart", instance="b", cluster_id="2"}', values: '_x20 1x30'}
+      - {series: 'clusterkit_build_info{job="rollout", instance="a"}', values: '1x50'}
+      - {series: 'clusterkit_cluster_info{job="rollout", instance="a", cluster_id="3"}', values: '_x20 1x30'}
+      - {series: 'clusterkit_cluster_info{job="gone", instance="a", cluster_id="4"}', values: '1x9 stale'}
+      - {series: 'clusterkit_cluster_info{job="shared", instance="a", cluster_id="5"}', values: '1x50'}
+      - {series: 'clusterkit_cluster_info{job="shared", instance="b", cluster_id="6"}', values: '_x20 1x30'}
+    promql_expr_test:
+      - {eval_time: 50m, expr: 'count_over_time(ALERTS{alertname="ClusterKitReplaced"}[1h])'}
