@@ -54,7 +54,7 @@ func (s *Store) Servers() []Server { return transport.FromRaftServers(s.servers(
 // stored entries, as UnappliedNodes does.
 func (s *Store) Members() []Server {
 	members := s.Servers()
-	t := s.lastKnownTopology()
+	t := s.LastKnownTopology()
 	voters, retired := members, t.RetiredNodes()
 	for _, n := range t.Nodes {
 		if !retired[n.ID] && !slices.ContainsFunc(voters, func(voter Server) bool { return voter.UUID == n.UUID }) {
@@ -64,12 +64,8 @@ func (s *Store) Members() []Server {
 	return members
 }
 
-// BootstrapNode returns Topology.BootstrapNode. Like Members, it reads the stored entries until a leader has made
-// contact.
-func (s *Store) BootstrapNode() topology.NodeAddress { return s.lastKnownTopology().BootstrapNode }
-
-// lastKnownTopology returns the applied topology, or that of the stored entries if none is known to be committed.
-func (s *Store) lastKnownTopology() *topology.Topology {
+// LastKnownTopology returns the applied topology, or that of the stored entries if none is known to be committed.
+func (s *Store) LastKnownTopology() *topology.Topology {
 	t := s.Topology()
 	if s.raft.CommitIndex() == 0 {
 		if stored := s.storedTopology(); stored.Version > t.Version {

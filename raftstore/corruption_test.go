@@ -192,7 +192,7 @@ func TestCorruptionSweep(t *testing.T) {
 					t.Errorf("%s, %s: undetected change of state:\n%s", file, change.description, diffStates(got, want))
 				}
 			case !strings.Contains(err.Error(), workDir) ||
-				(!strings.Contains(err.Error(), "wipe") && !strings.Contains(err.Error(), "restore")):
+				(!strings.Contains(err.Error(), "aside") && !strings.Contains(err.Error(), "restore")):
 				t.Errorf("%s, %s: the error does not name the file and the fix: %v", file, change.description, err)
 			default:
 				refused++

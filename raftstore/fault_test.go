@@ -157,7 +157,7 @@ func TestStorageError_StopsNodeWithoutPanic(t *testing.T) {
 					t.Errorf("commit on a failing disk: %v, want ErrUnknown", err)
 				}
 				<-leader.store.health.Context().Done()
-				advice := map[string]string{"no space": "free some space", "panic": "wipe"}
+				advice := map[string]string{"no space": "free some space", "panic": "aside"}
 				wantError(t, leader.store.Err(), logFile, advice[name])
 				if leader.store.IsLeader() {
 					t.Error("the failed node leads")
@@ -271,23 +271,23 @@ func TestOpen_RejectsCorruptDataDir(t *testing.T) {
 				b[i+n] ^= 1
 				i += n + 1
 			}
-		}), []string{logFile, "checksum", "wipe"}},
-		"emptied": {edit(func([]byte) []byte { return nil }), []string{logFile, "empty", "wipe"}},
+		}), []string{logFile, "checksum", "aside"}},
+		"emptied": {edit(func([]byte) []byte { return nil }), []string{logFile, "empty", "aside"}},
 		"not a log at all": {edit(func(b []byte) []byte { return bytes.Repeat([]byte("x"), len(b)) }),
-			[]string{logFile, "wipe"}},
+			[]string{logFile, "aside"}},
 		"deleted": {func(t *testing.T, dir string) {
 			if err := os.Remove(filepath.Join(dir, logFile)); err != nil {
 				t.Fatal(err)
 			}
-		}, []string{logFile, "missing", "wipe"}},
+		}, []string{logFile, "missing", "aside"}},
 		"log of another node": {func(t *testing.T, dir string) {
 			copyFile(t, filepath.Join(newDataDir(t), logFile), filepath.Join(dir, logFile))
-		}, []string{logFile, "not the one", "wipe"}},
+		}, []string{logFile, "not the one", "aside"}},
 		"identity deleted": {func(t *testing.T, dir string) {
 			if err := os.Remove(filepath.Join(dir, identityFile)); err != nil {
 				t.Fatal(err)
 			}
-		}, []string{identityFile, "wipe"}},
+		}, []string{identityFile, "aside"}},
 	}
 	for name, tt := range tests {
 		t.Run(name, func(t *testing.T) {

@@ -54,7 +54,7 @@ func (m *stateMachine) Apply(entry *raft.Log) any {
 	if err != nil {
 		// Skipping an entry that other nodes apply would make this node's topology diverge permanently.
 		err = fmt.Errorf("raftstore: entry %d of %s: %w: upgrade this node to the version of the others; "+
-			"if no newer version wrote it, %s", entry.Index, m.logPath, err, disk.WipeAdvice)
+			"if no newer version wrote it, %s", entry.Index, m.logPath, err, disk.ReplaceAdvice)
 		m.health.Fail(err)
 		return err
 	}
@@ -108,7 +108,7 @@ func (m *stateMachine) Restore(r io.ReadCloser) error {
 	t, err := fsm.DecodeSnapshot(b)
 	if err != nil {
 		err = fmt.Errorf("raftstore: snapshot: %w: upgrade this node to the version of the others; "+
-			"if no newer version wrote it, %s", err, disk.WipeAdvice)
+			"if no newer version wrote it, %s", err, disk.ReplaceAdvice)
 		if m.health.Running() {
 			// The leader sent this snapshot, and would resend it indefinitely. During Open the error is not
 			// fatal, because Raft falls back to the previous snapshot.

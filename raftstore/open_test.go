@@ -67,7 +67,7 @@ func TestOpen_DetectsLostAcknowledgedState(t *testing.T) {
 				k, _ := c.Prev()
 				return logs.Delete(k)
 			})
-		}, []string{logFile, "entry", "not found", "wipe"}},
+		}, []string{logFile, "entry", "not found", "aside"}},
 		"the tail and the last entry": {func(t *testing.T, dir string) {
 			editLog(t, dir, func(logs, _ *bbolt.Bucket) error {
 				c := logs.Cursor()
@@ -75,23 +75,23 @@ func TestOpen_DetectsLostAcknowledgedState(t *testing.T) {
 				before, _ := c.Prev()
 				return errors.Join(logs.Delete(slices.Clone(before)), logs.Delete(slices.Clone(k)))
 			})
-		}, []string{logFile, "tail record", "wipe"}},
+		}, []string{logFile, "tail record", "aside"}},
 		"an entry in the middle": {func(t *testing.T, dir string) { deleteEntry(t, dir, 3) },
-			[]string{logFile, "entry 3", "wipe"}},
+			[]string{logFile, "entry 3", "aside"}},
 		"the first entries": {func(t *testing.T, dir string) {
 			editLog(t, dir, func(logs, _ *bbolt.Bucket) error {
 				return errors.Join(logs.Delete(indexKey(1)), logs.Delete(indexKey(2)))
 			})
-		}, []string{logFile, "begins with entry 3", "wipe"}},
-		"the term":          {remove(keyTerm), []string{logFile, "CurrentTerm", "wipe"}},
-		"a bit of the term": {flip(keyTerm), []string{logFile, "CurrentTerm", "checksum", "wipe"}},
-		"a bit of the vote": {flip(keyVotedFor), []string{logFile, "LastVoteCand", "checksum", "wipe"}},
+		}, []string{logFile, "begins with entry 3", "aside"}},
+		"the term":          {remove(keyTerm), []string{logFile, "CurrentTerm", "aside"}},
+		"a bit of the term": {flip(keyTerm), []string{logFile, "CurrentTerm", "checksum", "aside"}},
+		"a bit of the vote": {flip(keyVotedFor), []string{logFile, "LastVoteCand", "checksum", "aside"}},
 		"the vote's key": {func(t *testing.T, dir string) { corruptKey(t, dir, keyVotedFor) },
-			[]string{logFile, "unknown key", "wipe"}},
+			[]string{logFile, "unknown key", "aside"}},
 		"the last transaction": {func(t *testing.T, dir string) {
 			at := newestMetaOffset(t, filepath.Join(dir, logFile))
 			flipByte(t, filepath.Join(dir, logFile), at+txIDOffset)
-		}, []string{logFile, "meta page", "checksum", "wipe"}},
+		}, []string{logFile, "meta page", "checksum", "aside"}},
 	}
 	for name, tt := range tests {
 		t.Run(name, func(t *testing.T) {
@@ -156,7 +156,7 @@ func TestOpen_ChecksSnapshotsAgainstLog(t *testing.T) {
 			if err := os.RemoveAll(filepath.Join(m.dir, snapshotDir)); err != nil {
 				t.Fatal(err)
 			}
-			wantError(t, reopenMember(t, m), logFile, snapshotDir, "begins with", "wipe")
+			wantError(t, reopenMember(t, m), logFile, snapshotDir, "begins with", "aside")
 		})
 	})
 	t.Run("missing snapshots and empty log", func(t *testing.T) {
@@ -166,7 +166,7 @@ func TestOpen_ChecksSnapshotsAgainstLog(t *testing.T) {
 				t.Fatal(err)
 			}
 			emptyLog(t, m)
-			wantError(t, reopenMember(t, m), logFile, snapshotDir, "entries are missing", "wipe")
+			wantError(t, reopenMember(t, m), logFile, snapshotDir, "entries are missing", "aside")
 		})
 	})
 	t.Run("wrong index in the snapshot metadata", func(t *testing.T) {
@@ -185,7 +185,7 @@ func TestOpen_ChecksSnapshotsAgainstLog(t *testing.T) {
 			if err := os.WriteFile(path, b, 0o600); err != nil {
 				t.Fatal(err)
 			}
-			wantError(t, reopenMember(t, m), filepath.Dir(path), "meta.json", "wipe")
+			wantError(t, reopenMember(t, m), filepath.Dir(path), "meta.json", "aside")
 		})
 	})
 	t.Run("fallback to an older snapshot", func(t *testing.T) {

@@ -270,7 +270,7 @@ func TestOpenStopped_RejectsInvalidDataDir(t *testing.T) {
 					_ = s.Close()
 				}
 				wantError(t, err, want...)
-				if err != nil && strings.Contains(err.Error(), "wipe") {
+				if err != nil && strings.Contains(err.Error(), "aside") {
 					t.Errorf("the error advises wiping what may be the last copy: %v", err)
 				}
 			})

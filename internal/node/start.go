@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/skshohagmiah/clusterkit/internal/config"
@@ -124,7 +125,11 @@ func (n *Node) loadIdentity() error {
 	if err != nil {
 		return fmt.Errorf("clusterkit: %w", err)
 	}
-	if reason := identity.LeaveReason(); reason != "" {
+	reason, isRefused := strings.CutPrefix(identity.LeaveReason(), raftstore.RefusalPrefix)
+	if isRefused {
+		return errors.Join(fmt.Errorf("%w: %s", join.ErrRefused, reason), identity.Close())
+	}
+	if reason != "" {
 		return errors.Join(fmt.Errorf("%w, and cannot rejoin: %s", ErrLeft, reason), identity.Close())
 	}
 	if err := n.checkClusterName(identity.ClusterName()); err != nil {

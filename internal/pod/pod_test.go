@@ -610,7 +610,24 @@ func TestLeftNodes_NeverFormASecondCluster(t *testing.T) {
 	})
 }
 
-// A node that has bootstrapped a second cluster writes the same marker as one that has left.
+// A copied volume may hold the record of its original's pod.
+func TestRefusedNode_KeepsItsMarker(t *testing.T) {
+	testSet(t, 3, func(t *testing.T, s *set) {
+		s.Kill(2)
+		marker := []byte(raftstore.RefusalPrefix + "it is a copy")
+		s.must(os.WriteFile(filepath.Join(s.DataDir(2), raftstore.LeaveMarkerFile), marker, 0o600))
+		s.must(os.WriteFile(filepath.Join(s.DataDir(2), "leaving-pod.json"), []byte(`{"pod_uid":"other"}`), 0o600))
+		for range 2 {
+			s.createPods(2)
+			s.awaitEnd(2)
+			if err := s.App(2).err; !errors.Is(err, clusterkit.ErrRefused) {
+				t.Fatalf("a new pod has returned %v, want ErrRefused", err)
+			}
+		}
+	})
+}
+
+// In release 0.1.0, a node that has bootstrapped a second cluster writes the same marker as one that has left.
 func TestLeftNode_UnexplainedMarkerStays(t *testing.T) {
 	testSet(t, 3, func(t *testing.T, s *set) {
 		s.Kill(2)

@@ -1,6 +1,7 @@
 package pod
 
 import (
+	"bytes"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -24,7 +25,7 @@ const recordFile = "leaving-pod.json"
 //	no       of any pod      cancels the leave, which an earlier pod could not finish or cancel
 //	yes      of this pod     stays out, because its container has merely restarted
 //	yes      of another pod  deletes both files, and joins again
-//	yes      no              stays out; the marker may belong to a node that has bootstrapped a second cluster
+//	yes      no              stays out; the marker may be that of a second cluster that release 0.1.0 has stopped
 type leaveRecord struct {
 	PodUID string `json:"pod_uid"`
 	// EarlierIntent is the intent that the node had before. A canceled leave thus keeps an operator's drain.
@@ -36,9 +37,10 @@ type dataDir string
 
 func (d dataDir) path(name string) string { return filepath.Join(string(d), name) }
 
+// hasLeaveMarker reports whether the node has left. The marker of a refused node does not count, so no pod deletes it.
 func (d dataDir) hasLeaveMarker() bool {
-	_, err := os.Stat(d.path(raftstore.LeaveMarkerFile))
-	return err == nil
+	text, err := os.ReadFile(d.path(raftstore.LeaveMarkerFile))
+	return !errors.Is(err, fs.ErrNotExist) && !bytes.HasPrefix(text, []byte(raftstore.RefusalPrefix))
 }
 
 // readRecord returns nil if there is no record.

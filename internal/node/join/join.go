@@ -29,7 +29,8 @@
 //     that carries a hash of the cluster's name and the member's ID. All voters send them, so a failover leaves no gap.
 //  2. Before it bootstraps, a node listens for longer than that period. A recall with its own hash stops the bootstrap.
 //     A call without a hash delays it, because a cluster without a leader may not know its members' IDs.
-//  3. A network partition can hide the recalls. The node therefore keeps listening ([Joiner.WatchForSplitBrain]).
+//  3. A network partition can hide the recalls. The node therefore keeps listening, also after a restart
+//     ([RecordMaintainer.WatchForSplitBrain]).
 package join
 
 import (

@@ -1,7 +1,9 @@
 package join
 
 import (
+	"bytes"
 	"context"
+	"encoding/binary"
 	"errors"
 	"fmt"
 	"log/slog"
@@ -56,8 +58,7 @@ func (r Recaller) Run(ctx context.Context) error {
 		round, cancel := context.WithTimeout(ctx, recallInterval)
 		var recalls sync.WaitGroup
 		for _, recall := range due {
-			// An error is the normal result, because usually no process has the address.
-			recalls.Go(func() { _ = r.Port.Recall(round, recall.addr, recall.member) })
+			recalls.Go(func() { r.send(round, recall) })
 		}
 		<-round.Done()
 		cancel()
@@ -70,6 +71,13 @@ func (r Recaller) Run(ctx context.Context) error {
 type recall struct {
 	addr   string
 	member peer.MemberTag
+}
+
+// send sends a recall. Usually that fails, because no process has the address. If one has, it gets the date too.
+func (r Recaller) send(ctx context.Context, c recall) {
+	if err := r.Port.Recall(ctx, c.addr, c.member); err == nil && c.member != (peer.MemberTag{}) {
+		_ = r.Port.Recall(ctx, c.addr, datedTag(c.member, r.Store.Topology()))
+	}
 }
 
 // dueRecalls returns the recalls that this node must send.
@@ -93,7 +101,7 @@ func (r Recaller) dueRecalls() []recall {
 			due = append(due, recall{addr: server.Address})
 		}
 	}
-	if stored := r.Store.BootstrapNode(); stored.ID != "" && stored != t.BootstrapNode {
+	if stored := r.Store.LastKnownTopology().BootstrapNode; stored.ID != "" && stored != t.BootstrapNode {
 		due = append(due, recall{addr: stored.RaftAddr}) // Members omits it if it is retired.
 	}
 	return due
@@ -186,11 +194,11 @@ func (j *Joiner) describeExistingCluster(from string) string {
 		j.config.DataDir, from, j.config.NodeID, j.config.RaftAddr, advice)
 }
 
-// WatchForSplitBrain returns ErrRefused if this node has just bootstrapped a cluster, is still alone in it, and is
-// recalled by another cluster. The node was a member of that cluster and has lost its DataDir. If it kept running, both
-// clusters would own every partition (split brain). current returns the node's topology. The function returns nil when
-// ctx is canceled, or after it has logged a recall that came too late.
-func (j *Joiner) WatchForSplitBrain(ctx context.Context, port *peer.Port, current func() *topology.Topology) error {
+// WatchForSplitBrain returns ErrRefused if this node is alone in its cluster, and an earlier cluster recalls it. The
+// node was a member of that cluster, has lost its DataDir, and has bootstrapped again. If it kept running, both
+// clusters would own every partition (split brain). The function returns nil when ctx is canceled.
+func (m *RecordMaintainer) WatchForSplitBrain(ctx context.Context, port *peer.Port) error {
+	var logOnce sync.Once
 	for {
 		var call peer.OtherClusterCall
 		select {
@@ -198,16 +206,42 @@ func (j *Joiner) WatchForSplitBrain(ctx context.Context, port *peer.Port, curren
 		case <-ctx.Done():
 			return nil
 		}
-		if call.Recalled != j.memberTag() {
-			continue
+		t := m.Store.Topology()
+		// Until its registration, a restarted node may be replaying the entries from a time when it was alone.
+		isAlone := len(t.Nodes) == 1 && membership.WasRegistered(t, m.Self)
+		if isAlone && isFromEarlierCluster(call.Recalled, m.memberTag(), t, m.identity.Incarnation() == 1) {
+			return m.refusePermanently("this node has bootstrapped a second cluster, and only its DataDir has the " +
+				"writes since then: move that directory aside and keep it. The node then finds that " +
+				m.describeExistingCluster(call.From) + `. To save those writes with "clusterkit backup", or to keep ` +
+				"this cluster, give the node another RaftAddr; to start it there")
 		}
-		if j.identity.Incarnation() > 1 || len(current().Nodes) > 1 {
-			j.logger.Error("another cluster with the same name expects this node: there may be two clusters "+
-				"where there should be one", "from", call.From)
-			return nil
+		if call.Recalled == m.memberTag() {
+			logOnce.Do(func() {
+				m.logger.Error("another cluster with the same name expects this node: there may be two clusters "+
+					"where there should be one", "from", call.From)
+			})
 		}
-		reason := "this node has bootstrapped a second cluster: first wipe its DataDir, which belongs to that " +
-			"cluster. At startup: " + j.describeExistingCluster(call.From)
-		return errors.Join(fmt.Errorf("%w: %s", ErrRefused, reason), j.identity.MarkLeft(reason))
 	}
+}
+
+// dateOffset is where the date begins in the result of datedTag.
+const dateOffset = len(peer.MemberTag{}) - 8
+
+// datedTag returns member with its end replaced by the time at which the cluster of t was bootstrapped or last
+// restored. To release 0.1.0, it looks like the tag of another node.
+func datedTag(member peer.MemberTag, t *topology.Topology) peer.MemberTag {
+	binary.BigEndian.PutUint64(member[dateOffset:], t.Offsets.Revision) // The tokens begin at the wall clock.
+	return member
+}
+
+// isFromEarlierCluster reports whether a recall is for the node self, from a cluster that existed before that of t.
+//
+// In the node's first run, every other cluster that knows it is earlier. Later, the node may instead have regained its
+// first volume, and be recalled by a cluster that formed while that was missing. Only the date tells them apart.
+func isFromEarlierCluster(recalled, self peer.MemberTag, t *topology.Topology, isFirstRun bool) bool {
+	if recalled == self {
+		return isFirstRun
+	}
+	isForSelf := bytes.Equal(recalled[:dateOffset], self[:dateOffset])
+	return isForSelf && binary.BigEndian.Uint64(recalled[dateOffset:]) < t.Offsets.Revision
 }

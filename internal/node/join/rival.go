@@ -38,7 +38,7 @@ func (j *Joiner) WatchForRival(ctx context.Context, store *raftstore.Store) erro
 		}
 		fix := "restart this node"
 		if isWinner {
-			fix = fmt.Sprintf("wipe DataDir %s, whose cluster has never served, and %s", j.config.DataDir, fix)
+			fix = fmt.Sprintf("move aside DataDir %s, whose cluster has never served, and %s", j.config.DataDir, fix)
 		}
 		return fmt.Errorf("%w: this node waits to become a member of cluster %s, but the node at %s belongs to "+
 			"cluster %.64q: to join that cluster, %s",

@@ -114,8 +114,8 @@ func testBootstrapYoungerClusterShutsDown(t *testing.T, c *cluster) {
 	if err := second.Err(); !errors.Is(err, clusterkit.ErrRefused) || !strings.Contains(err.Error(), "JoinAddr") {
 		t.Errorf("Err = %v, want ErrRefused that names JoinAddr", err)
 	}
-	if err := c.Start(0); !errors.Is(err, clusterkit.ErrLeft) || !strings.Contains(err.Error(), c.DataDir(0)) {
-		t.Errorf("Start after the shutdown = %v, want ErrLeft that names DataDir", err)
+	if err := c.Start(0); !errors.Is(err, clusterkit.ErrRefused) || !strings.Contains(err.Error(), c.DataDir(0)) {
+		t.Errorf("Start after the shutdown = %v, want ErrRefused that names DataDir", err)
 	}
 }
 

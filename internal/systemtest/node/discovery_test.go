@@ -321,7 +321,7 @@ func TestBootstrapExpect_ReplacedWinnerStops(t *testing.T) {
 
 		d.network.Heal()
 		time.Sleep(membership.FormationTimeout)
-		for node, fix := range map[*Node]string{nodes[0]: "wipe DataDir", follower: "restart this node"} {
+		for node, fix := range map[*Node]string{nodes[0]: "move aside DataDir", follower: "restart this node"} {
 			if err := node.Err(); !errors.Is(err, clusterkit.ErrRefused) || !strings.Contains(err.Error(), fix) {
 				t.Fatalf("%s: Err = %v, want ErrRefused with %q", node.ID(), err, fix)
 			}

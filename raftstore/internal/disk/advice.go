@@ -37,21 +37,25 @@ func AdviceFor(failure any) string {
 	if slices.ContainsFunc(hostErrors, isCause) {
 		return "the host lacks resources or denies access: correct that, keep the DataDir, and start the node again"
 	}
-	return WipeAdvice
+	return ReplaceAdvice
 }
 
 // hostErrors say nothing about the content of a file, and may end by themselves.
 //
-//nolint:forbidigo // Windows has other errors for these faults, which then get the conditional WipeAdvice.
+//nolint:forbidigo // Windows has other errors for these faults, which then get the conditional ReplaceAdvice.
 var hostErrors = []syscall.Errno{
 	syscall.EMFILE, syscall.ENFILE, syscall.ENOMEM, syscall.EACCES, syscall.EPERM, syscall.EROFS,
 }
 
-// WipeAdvice is appended to the errors that report corrupt storage on a node that can rejoin its cluster. The
+// ReplaceAdvice is appended to the errors that report corrupt storage on a node that can rejoin its cluster. The
 // same fault may have struck all nodes, so it has a condition.
-const WipeAdvice = "stop this node and check its disk; if the error remains, and the other nodes serve all " +
-	"partitions, wipe the whole DataDir to rejoin as a new node"
+const ReplaceAdvice = "stop this node and check its disk; if the error remains, and the other nodes serve all " +
+	"partitions, " + moveAsideAdvice
+
+// moveAsideAdvice is the way to give up a DataDir. No error advises deleting one, because it may hold the last copy of
+// an acknowledged write.
+const moveAsideAdvice = "move the whole DataDir aside and keep it, to join as a new node"
 
 // KeepAdvice is appended to the errors that report corrupt storage during a recovery. The DataDir may be the
-// last copy of the cluster's state, so the operator must not wipe it.
+// last copy of the cluster's state, so the operator must not replace it.
 const KeepAdvice = "keep this DataDir as it is, and recover another survivor, or restore a copy of it"

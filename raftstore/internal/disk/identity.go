@@ -132,13 +132,12 @@ func lockDir(path string) (*os.File, error) {
 
 // loadOrCreate reads the identity, or creates it in memory.
 func (i *Identity) loadOrCreate(nodeID string) error {
-	err := i.load(nodeID, "restore it, or wipe the whole DataDir to join as a new node")
+	err := i.load(nodeID, "restore it, or "+moveAsideAdvice)
 	switch {
 	case errors.Is(err, fs.ErrNotExist):
 		if found := i.findRaftFiles(); found != "" {
 			return fmt.Errorf("raftstore: DataDir %s holds %s but no %s: the owner of this Raft state is unknown: "+
-				"restore %s, or wipe the whole DataDir to join as a new node",
-				i.dir, found, IdentityFile, IdentityFile)
+				"restore %s, or %s", i.dir, found, IdentityFile, IdentityFile, moveAsideAdvice)
 		}
 		i.record.Store(&identityRecord{Format: identityFormat, UUID: uuid.NewV4().String(), NodeID: nodeID})
 	case err != nil:
@@ -227,7 +226,7 @@ func parseIdentity(b []byte) (record identityRecord, err error) {
 // that started with an empty log could vote twice in one term.
 func lostLogError(path string) error {
 	return fmt.Errorf("raftstore: %s is missing, empty or not the one this node wrote, "+
-		"although the node has had Raft state: restore it, or wipe the whole DataDir to rejoin as a new node", path)
+		"although the node has had Raft state: restore it, or %s", path, moveAsideAdvice)
 }
 
 // findRaftFiles returns the name of a Raft file or directory that holds data, or "" if there is none.
@@ -357,23 +356,32 @@ func (i *Identity) Close() error {
 // LeaveMarkerFile marks the DataDir of a node that has permanently left its cluster.
 const LeaveMarkerFile = "left"
 
+// RefusalPrefix begins the text of a LeaveMarkerFile that MarkRefused has written.
+const RefusalPrefix = "it was refused: "
+
 // MarkLeft durably records that this node has left its cluster, and why. If the node is started again, it
 // reports the reason to the operator instead of rejoining.
 func (i *Identity) MarkLeft(reason string) error {
 	if err := i.update(func(record *identityRecord) { record.Left = i.RunID() }); err != nil {
 		return err
 	}
-	path := i.path(LeaveMarkerFile)
-	text := fmt.Sprintf("%s. To join again, remove the file %s, or wipe the whole DataDir to join as a new node\n",
-		reason, path)
-	if err := fsutil.WriteDurably(path, []byte(text)); err != nil {
+	return i.writeMarker(fmt.Sprintf("%s. To join again, remove the file %s, or %s",
+		reason, i.path(LeaveMarkerFile), moveAsideAdvice))
+}
+
+// MarkRefused durably records that the DataDir must not run, and why. It uses the leave marker, which older releases
+// obey too, but does not count as a leave.
+func (i *Identity) MarkRefused(reason string) error { return i.writeMarker(RefusalPrefix + reason) }
+
+func (i *Identity) writeMarker(text string) error {
+	if err := fsutil.WriteDurably(i.path(LeaveMarkerFile), []byte(text+"\n")); err != nil {
 		return fmt.Errorf("raftstore: write the leave marker: %w", err)
 	}
 	return nil
 }
 
-// LeaveReason returns the reason why this node left its cluster, with instructions for rejoining. It returns "" if
-// the DataDir has no leave marker.
+// LeaveReason returns the reason why this node left its cluster or was refused, with instructions for rejoining. It
+// returns "" if the DataDir has no leave marker.
 func (i *Identity) LeaveReason() string {
 	path := i.path(LeaveMarkerFile)
 	b, err := os.ReadFile(path) //#nosec G304 -- the operator chooses DataDir

@@ -98,7 +98,7 @@ func TestReadIdentity_RejectsInvalidDataDir(t *testing.T) {
 		dir := dirWithIdentity(t)
 		write(t, dir, IdentityFile, `{"format":12,"uu`)
 		_, err := loadAndClose(t, dir, "node-1")
-		wantError(t, err, IdentityFile, "damaged", "wipe")
+		wantError(t, err, IdentityFile, "damaged", "aside")
 	})
 	t.Run("newer format", func(t *testing.T) {
 		t.Parallel()
@@ -112,7 +112,7 @@ func TestReadIdentity_RejectsInvalidDataDir(t *testing.T) {
 		dir := t.TempDir()
 		write(t, dir, LogFile, "something")
 		_, err := loadAndClose(t, dir, "node-1")
-		wantError(t, err, LogFile, IdentityFile, "wipe")
+		wantError(t, err, LogFile, IdentityFile, "aside")
 	})
 	t.Run("held by another process", func(t *testing.T) {
 		t.Parallel()

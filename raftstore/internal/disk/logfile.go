@@ -124,8 +124,7 @@ func bindLogToIdentity(db *raftboltdb.BoltStore, id *Identity, path string) erro
 	case owner != nil || id.HasLog():
 		return lostLogError(path)
 	case last != 0:
-		return fmt.Errorf("raftstore: %s holds entries of an unknown node: "+
-			"wipe the whole DataDir to join as a new node", path)
+		return fmt.Errorf("raftstore: %s holds entries of an unknown node: %s", path, moveAsideAdvice)
 	}
 	if err := db.Set(keyUUID, []byte(id.UUID())); err != nil {
 		return fmt.Errorf("raftstore: write %s: %w: DataDir must have free space", path, err)

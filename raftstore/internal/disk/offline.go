@@ -56,7 +56,7 @@ func OpenLogReadOnly(id *Identity) (*Log, error) {
 	return log, nil
 }
 
-// OpenLogForRecovery is like OpenLog, but does not add WipeAdvice to an error from reading the tail record.
+// OpenLogForRecovery is like OpenLog, but does not add ReplaceAdvice to an error from reading the tail record.
 func OpenLogForRecovery(id *Identity) (*Log, error) {
 	db, err := openBolt(id)
 	if err != nil {

@@ -1,0 +1,228 @@
+package node_test
+
+import (
+	"errors"
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/skshohagmiah/clusterkit"
+	"github.com/skshohagmiah/clusterkit/internal/topology"
+	"github.com/skshohagmiah/clusterkit/raftstore"
+)
+
+// copyDisk gives host to a copy of the DataDir and the NodeID of the stopped node from.
+func (c *cluster) copyDisk(from, to int) {
+	c.t.Helper()
+	if err := os.CopyFS(c.DataDir(to), os.DirFS(c.DataDir(from))); err != nil {
+		c.t.Fatal(err)
+	}
+	c.set(to, withID(c.App(from).ID()))
+}
+
+// awaitExit returns the error with which the running node i stops by itself.
+func (c *cluster) awaitExit(i int) error {
+	c.t.Helper()
+	n := c.App(i)
+	select {
+	case <-n.Done():
+	case <-time.After(waitTimeout):
+		c.t.Fatalf("%s at %s is still running", n.ID(), hostIP(i))
+	}
+	c.Kill(i) // Otherwise clustertest reports the exit as a failure.
+	return n.Err()
+}
+
+// runUntilExit starts node i, and returns the error with which it fails to start or stops by itself.
+func (c *cluster) runUntilExit(i int) error {
+	c.t.Helper()
+	if err := c.Start(i); err != nil {
+		return err
+	}
+	return c.awaitExit(i)
+}
+
+func wantRefusal(t *testing.T, err error, texts ...string) {
+	t.Helper()
+	if !errors.Is(err, clusterkit.ErrRefused) || errors.Is(err, clusterkit.ErrLeft) {
+		t.Fatalf("got %v, want only ErrRefused", err)
+	}
+	for _, text := range texts {
+		if !strings.Contains(err.Error(), text) {
+			t.Errorf("got %v, want %q", err, text)
+		}
+	}
+}
+
+func (c *cluster) markerPath(i int) string {
+	return filepath.Join(c.DataDir(i), raftstore.LeaveMarkerFile)
+}
+
+// awaitActiveAt waits until the cluster of observer is healthy, and has the node with the given ID on host i.
+func awaitActiveAt(t *testing.T, observer *Node, id string, i int) {
+	t.Helper()
+	awaitTopology(t, observer, id+" at "+raftAddr(i), func(topo *topology.Topology) bool {
+		return topo.Active(id) && topo.Node(id).RaftAddr == raftAddr(i) && healthy(topo, min(len(topo.Nodes), 3))
+	})
+}
+
+// All volumes are copied, and start beside their originals. The copies could form a quorum of their own.
+func TestCopiedDataDir_StaysRefused(t *testing.T) {
+	staging := httpAddr(3) + "," + httpAddr(4) + "," + httpAddr(5)
+	for _, tc := range []struct {
+		name         string
+		nodes        int
+		joinAddr     string
+		lacksAddress bool // as in a DataDir of 0.1.0
+	}{
+		{name: "no JoinAddr", nodes: 3},
+		{name: "JoinAddr of the originals", nodes: 3, joinAddr: httpAddr(0)},
+		{name: "JoinAddr of the copies", nodes: 3, joinAddr: staging},
+		{name: "only the log has the address", nodes: 3, joinAddr: staging, lacksAddress: true},
+		{name: "one node", nodes: 1},
+	} {
+		t.Run(tc.name, func(t *testing.T) {
+			runWithFixedAddresses(t, func(t *testing.T, c *cluster) {
+				c.form(tc.nodes)
+				time.Sleep(5 * time.Second)
+				originals, copies := []int{0, 1, 2}[:tc.nodes], []int{3, 4, 5}[:tc.nodes]
+				c.Kill(originals...)
+				for i, to := range copies {
+					c.copyDisk(i, to)
+					c.set(to, withJoinAddr(tc.joinAddr))
+					if tc.lacksAddress {
+						if err := os.Remove(filepath.Join(c.DataDir(to), "address")); err != nil {
+							t.Fatal(err)
+						}
+					}
+				}
+				for _, n := range c.startAll(originals...) {
+					awaitReady(t, n)
+				}
+				term := c.App(0).Consensus().Term
+				wantRefusal(t, c.Start(copies...), "is a copy")
+				if got := c.App(0).Consensus().Term; got != term {
+					t.Errorf("the originals have term %d, want %d", got, term)
+				}
+
+				c.Kill(originals...)
+				for i, to := range copies {
+					wantRefusal(t, c.Start(to), "is a copy", raftAddr(i), c.markerPath(to))
+				}
+				for i, n := range c.startAll(originals...) {
+					awaitActiveAt(t, n, n.ID(), i)
+				}
+			})
+		})
+	}
+}
+
+// copyNode3 forms three nodes, copies the DataDir of node-3 to host 3, and leaves node-3 stopped.
+func (c *cluster) copyNode3() {
+	c.t.Helper()
+	c.form(3)
+	time.Sleep(5 * time.Second)
+	c.Kill(2)
+	c.copyDisk(2, 3)
+}
+
+func TestCopiedDataDir_MeetsItsOriginalAfterACut(t *testing.T) {
+	runWithFixedAddresses(t, func(t *testing.T, c *cluster) {
+		c.copyNode3()
+		awaitReady(t, c.start(2))
+		c.network.Isolate(hostIP(3))
+		c.start(3)
+		c.network.Heal()
+		wantRefusal(t, c.awaitExit(3), raftAddr(2))
+		c.Kill(2)
+		wantRefusal(t, c.Start(3), "is a copy")
+	})
+}
+
+// An operator moves a node, and starts the copy too early. Both ways forward in the error must work.
+func TestCopiedDataDir_CanStillMoveTheNode(t *testing.T) {
+	for advice, follow := range map[string]func(*cluster) error{
+		"copy its DataDir again": func(c *cluster) error {
+			c.moveDisk(3, 4)
+			c.copyDisk(2, 3)
+			return nil
+		},
+		"remove the file": func(c *cluster) error { return os.Remove(c.markerPath(3)) },
+	} {
+		t.Run(advice, func(t *testing.T) {
+			runWithFixedAddresses(t, func(t *testing.T, c *cluster) {
+				c.copyNode3()
+				awaitReady(t, c.start(2))
+				wantRefusal(t, c.runUntilExit(3), advice)
+				c.Kill(2)
+				if err := follow(c); err != nil {
+					t.Fatal(err)
+				}
+				for range 2 { // The first start of an older DataDir may have a lower incarnation.
+					if c.Start(3) == nil {
+						break
+					}
+				}
+				awaitActiveAt(t, c.App(0), "node-3", 3)
+			})
+		})
+	}
+}
+
+// The copy has taken the place of its original while that was down. The original returns once the copy is gone.
+func TestCopiedDataDir_NeverMarksTheOriginal(t *testing.T) {
+	for name, host := range map[string]int{"same address": 2, "new address": 4} {
+		t.Run(name, func(t *testing.T) {
+			runWithFixedAddresses(t, func(t *testing.T, c *cluster) {
+				c.copyNode3()
+				c.start(3)
+				awaitActiveAt(t, c.App(0), "node-3", 3)
+				if host != 2 {
+					c.moveDisk(2, host)
+					c.set(host, withID("node-3"))
+				}
+				for range 2 {
+					// Either process may win, depending on their incarnations.
+					if c.Start(host) == nil {
+						time.Sleep(10 * time.Second)
+					}
+					c.Kill(host)
+					if _, err := os.Stat(c.markerPath(host)); !errors.Is(err, os.ErrNotExist) {
+						t.Fatalf("Stat of the original's marker = %v, want none", err)
+					}
+				}
+				c.Kill(3)
+				c.start(host)
+				awaitActiveAt(t, c.App(0), "node-3", host)
+			})
+		})
+	}
+}
+
+func TestMovedNode_IsNoCopy(t *testing.T) {
+	for name, prepare := range map[string]func(*testing.T, *cluster){
+		"nothing has the former address": func(*testing.T, *cluster) {},
+		"the former address is silent":   func(_ *testing.T, c *cluster) { c.network.Isolate(hostIP(2)) },
+		"the former address leads to the node": func(t *testing.T, c *cluster) {
+			proxy, err := c.network.Host(hostIP(2)).NewProxy(9001, raftAddr(3))
+			if err != nil {
+				t.Fatal(err)
+			}
+			t.Cleanup(proxy.Close)
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			runWithFixedAddresses(t, func(t *testing.T, c *cluster) {
+				c.copyNode3()
+				prepare(t, c)
+				for range 2 {
+					awaitReady(t, c.start(3))
+					awaitActiveAt(t, c.App(0), "node-3", 3)
+					time.Sleep(10 * time.Second)
+				}
+			})
+		})
+	}
+}
