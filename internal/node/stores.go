@@ -102,8 +102,8 @@ func (s *Stores) readMarkers() error {
 		name := marker.Name()
 		if name != topology.TableStore || s.attachedTables() == nil {
 			return fmt.Errorf("clusterkit: DataDir %s has the store %q, which the program lacks: declare its tables "+
-				"before Start; to discard it, stop all nodes and delete %[2]s and stores/%[2]s in each "+
-				"DataDir, and the directory machines if it has one", s.config.DataDir, name)
+				"before Start; to give it up, stop all nodes, and move %[2]s, stores/%[2]s and any directory "+
+				"machines out of each DataDir", s.config.DataDir, name)
 		}
 		s.tablesOnDisk = true
 	}
