@@ -68,9 +68,9 @@ func runLabWith[A any](
 		l.cluster = clustertest.NewCluster(t, 0, setup, func(index int, o *clusterkit.Options) {
 			i := index + 1
 			o.NodeID = fmt.Sprintf("node-%d", i)
-			// The nodes start as in production: on a fixed cluster port, and node-1 bootstraps by default.
+			// The nodes start as in production: on a fixed cluster port, and node-1 bootstraps.
 			o.RaftAddr = nodeIP(i) + ":9001"
-			o.Bootstrap = false
+			o.Bootstrap = i == 1
 			o.JoinAddr = ""
 			if i > 1 {
 				o.JoinAddr = nodeIP(1) + ":8080"

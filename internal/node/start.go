@@ -62,6 +62,9 @@ func (n *Node) start() error {
 	if err := switches.Check(); err != nil {
 		return fmt.Errorf("clusterkit: %w", err)
 	}
+	if err := n.config.CheckTokensEncrypted(); err != nil {
+		return err
+	}
 	if err := n.registerMetrics(); err != nil {
 		return err
 	}
@@ -133,6 +136,9 @@ func (n *Node) loadIdentity() error {
 		return errors.Join(fmt.Errorf("%w, and cannot rejoin: %s", ErrLeft, reason), identity.Close())
 	}
 	if err := n.checkClusterName(identity.ClusterName()); err != nil {
+		return errors.Join(err, identity.Close())
+	}
+	if err := n.config.CheckFirstStart(); err != nil && identity.ClusterID() == "" {
 		return errors.Join(err, identity.Close())
 	}
 	n.mu.Lock()

@@ -87,7 +87,7 @@ func TestStalledLog_DelaysTheEndOfANodeByAtMostASecond(t *testing.T) {
 					options := clusterkit.Options{
 						NodeID: "node-1", HTTPAddr: "10.0.0.1:8080", RaftAddr: "10.0.0.1:9001", DataDir: t.TempDir(),
 						Network: simnet.New(1).Host("10.0.0.1"), Security: clusterkit.Security{Insecure: true},
-						Clock: bubbleClock{time.Now()}, Logger: logger,
+						Clock: bubbleClock{time.Now()}, Logger: logger, Bootstrap: true,
 					}
 					if tc.adjust != nil {
 						tc.adjust(&options)

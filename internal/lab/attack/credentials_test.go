@@ -114,6 +114,7 @@ func (c *credentials) configure(n *cluster.Node) {
 	n.Setenv("TLS_KEY", key)
 	n.Setenv("GOSSIP_KEYS", base64.StdEncoding.EncodeToString(c.gossipKey))
 	n.Setenv("AUTH_TOKEN", c.token)
+	n.Setenv("ENCRYPTED_NETWORK", "true") // Without TLS_HTTP, the API uses plain HTTP.
 }
 
 // nodeStore returns the certificates that the node with the given ID has.

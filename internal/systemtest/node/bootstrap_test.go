@@ -215,7 +215,7 @@ func TestBootstrap_WaitsForLeaderlessCluster(t *testing.T) {
 	})
 }
 
-// TestBootstrap_RefusedWhenOldClusterIsReachable checks that node-1, which bootstraps by default, does
+// TestBootstrap_RefusedWhenOldClusterIsReachable checks that node-1, which has Bootstrap, does
 // not create a second cluster after losing its disk while the other members contact it.
 func TestBootstrap_RefusedWhenOldClusterIsReachable(t *testing.T) {
 	runWithFixedAddresses(t, testBootstrapRefusedWhenOldClusterIsReachable)

@@ -57,6 +57,8 @@ func run(t *testing.T, test func(*testing.T, *cluster)) {
 			for _, apply := range c.changes[i] {
 				apply(o)
 			}
+			// The hosts are on a network, where the name alone creates no cluster.
+			o.Bootstrap = o.Bootstrap || (o.NodeID == "node-1" && o.JoinAddr == "" && len(o.InitialMembers) == 0)
 		})
 		c.network = simnet.Of(c.Cluster)
 		test(t, c)
