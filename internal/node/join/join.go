@@ -122,6 +122,8 @@ type Target struct {
 	Seeds []string
 	// Partitions is the size of a cluster that the node joins for the first time.
 	Partitions int
+	// Members are the initial members of the cluster that the node creates, if it knows them.
+	Members []config.Member
 	// AskMembers is set if the node creates the cluster with InitialMembers. It is an attach.AskMembers.
 	AskMembers func() map[string]ckhttp.JoinInfo
 	// ClusterMismatch is set if JoinAddr and DataDir belong to different clusters. It is fatal only
@@ -165,6 +167,7 @@ func (j *Joiner) rejoin(ctx context.Context, clusterID string) (Target, error) {
 	// The others store the ID only after they have received the log, which makes the bootstrap a no-op.
 	mayHaveBootstrapped := j.MayBootstrap() || j.config.DiscoversMembers()
 	target := Target{ClusterID: clusterID, Bootstrap: mayHaveBootstrapped && !j.foundCluster}
+	target.Members = j.config.BootstrapMembers
 	if j.config.JoinAddr == "" || len(j.config.BootstrapMembers) > 0 { // With a list, JoinAddr must delay no restart.
 		return target, nil
 	}
@@ -262,6 +265,7 @@ func (j *Joiner) joinInitialMembers(ctx context.Context, members []config.Member
 			j.config.BootstrapExpect, errors.Join(errs...))
 	}
 	target, err := j.prepareBootstrap(ctx) // If it is recalled, the node joins once a member responds.
+	target.Members = members
 	target.AskMembers = func() map[string]ckhttp.JoinInfo {
 		responses := make(map[string]ckhttp.JoinInfo)
 		for _, other := range members[1:] {

@@ -297,8 +297,8 @@ func awaitsCopy(t *topology.Topology, p *topology.Partition, nodeID string, isNe
 	isInSync := func(q *topology.Partition) bool { return q.Replica(nodeID) != nil && q.Replica(nodeID).Intact() }
 	isExcused := local != nil && local.CopyFailed() &&
 		(slices.ContainsFunc(p.Replicas, failsElsewhere) || slices.ContainsFunc(t.Partitions, isInSync))
-	awaitsOthers := isNewOwner && (t.LacksRedundancy(p) || refusesFirstWrites(t, p, t.Node(nodeID)))
-	return (local != nil && local.NeedsCopy() && !isExcused) || awaitsOthers
+	return (local != nil && local.NeedsCopy() && !isExcused) || (isNewOwner && t.LacksRedundancy(p)) ||
+		(isNewOwner && refusesFirstWrites(t, p, t.Node(nodeID)))
 }
 
 // refusesFirstWrites reports whether a new cluster refuses the node's writes to p until another initial member has a
