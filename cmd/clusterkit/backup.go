@@ -36,6 +36,7 @@ func (*backupCmd) Help() string {
 		"before the backup. A store that only uses the hooks is not included.\n\n" +
 		"The backup fails without a quorum, while a partition is offline, or if a restore finishes during it. " +
 		"With a store, it also fails during a restore of that, and if the partitions are split. " +
+		"Without tables, a node that was just cut off can return old settings. " +
 		"Ask a node that owns partitions. Each node needs room for two copies of one partition's state machine, " +
 		"and for one partition of the store.\n\n" +
 		"With --follow, the command reads the logs of all tables and state machines once a second, so that " +

@@ -44,7 +44,8 @@ func (*restoreCmd) Help() string {
 		"that has had commands. A machine needs the backup's number of partitions, or a multiple of it if it has " +
 		"a Prune method. Without --table, " +
 		"it raises all fencing tokens, and skips settings that would weaken the cluster or block its writes. " +
-		"If it is interrupted, run the same command again, or pass --discard.\n\n" +
+		"If it is interrupted, run the same command again, or pass --discard, which does not take back the settings " +
+		"and the custom data. Idempotency keys are not restored, so a retried call can take effect again.\n\n" +
 		"Without --table, it also replaces every partition of a store, through Load. That needs the backup's number " +
 		"of partitions and its hash. The store refuses all calls until its replicas have the data. After an " +
 		"interruption it does so until this or another backup has been restored, even with --discard. " +
@@ -53,7 +54,8 @@ func (*restoreCmd) Help() string {
 		"With --table, the fencing tokens do not rise above those of another cluster. Exit status 3 means that " +
 		"the command has skipped a state machine that is incomplete in the backup; see --partial.\n\n" +
 		"With --at, the tables and state machines have no write that began after that time, by the archiver's clock, " +
-		"and every write that was acknowledged 2 s before it. The settings, the custom data and a store come from " +
+		"and every write that was acknowledged 2 s before it. In those 2 s, it can have a write and lack an earlier " +
+		"one of another partition. The settings, the custom data and a store come from " +
 		"the last full backup. A machine gets a snapshot and then its later commands, so it needs exactly the " +
 		"archive's number of partitions. The directory TMPDIR needs room for the backup and the changed rows."
 }

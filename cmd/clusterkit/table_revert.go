@@ -29,6 +29,8 @@ func (*tableRevertCmd) Help() string {
 	return "The command reads all lines before it changes anything, so their order does not matter. It takes back " +
 		"the newest change first, and only where the row has had no later write. It brings back deleted rows with " +
 		"the TTL that they had left, and removes created ones. It reverts a transaction whole or not at all. " +
+		"It keeps a later write even if that was computed from a bad value, and brings back a deleted row even if " +
+		"that was created and deleted again since. " +
 		"It refuses state machines and tables of locks, and needs the same rights as a restore.\n\n" +
 		`It prints the lines of the changes that it leaves, with the reason in the field "left", and then exits with ` +
 		"status 3. If it is interrupted, run the same command again. That needs --by-value if thousands of the " +
