@@ -80,7 +80,7 @@ func (m *RecordMaintainer) callFormerAddr(ctx context.Context, timeout time.Dura
 	}
 	return m.refusePermanently(fmt.Sprintf("DataDir %s is a copy, and its original has responded as node %s at %s. "+
 		"To copy a cluster, restore its backup into a new one. To move the node without losing its later writes, "+
-		"stop it, move this directory aside, and copy its DataDir again. Only if the original is lost for good",
+		"stop it, move this directory aside, and copy its DataDir again. Only if the original is permanently lost",
 		m.config.DataDir, m.Self.ID, m.formerAddr))
 }
 

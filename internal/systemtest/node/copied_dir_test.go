@@ -68,7 +68,7 @@ func awaitActiveAt(t *testing.T, observer *Node, id string, i int) {
 	})
 }
 
-// All volumes are copied, and start beside their originals. The copies could form a quorum of their own.
+// All volumes are copied, and start while their originals run. The copies could form a quorum of their own.
 func TestCopiedDataDir_StaysRefused(t *testing.T) {
 	staging := httpAddr(3) + "," + httpAddr(4) + "," + httpAddr(5)
 	for _, tc := range []struct {

@@ -1,7 +1,13 @@
 package node_test
 
 import (
+	"bytes"
+	"log/slog"
+	"os"
+	"path/filepath"
+	"regexp"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/skshohagmiah/clusterkit"
@@ -36,6 +42,34 @@ func TestSecondCluster_StopsAfterARestart(t *testing.T) {
 	}
 }
 
+func TestBootstrap_IsLoggedWithTheAbsolutePath(t *testing.T) {
+	run(t, func(t *testing.T, c *cluster) {
+		workDir, err := os.Getwd()
+		if err != nil {
+			t.Fatal(err)
+		}
+		relative, err := filepath.Rel(workDir, c.DataDir(0))
+		if err != nil {
+			t.Skip("the DataDir is on another volume:", err)
+		}
+		var log bytes.Buffer
+		c.set(0, func(o *clusterkit.Options) {
+			o.DataDir, o.Logger = relative, slog.New(slog.NewTextHandler(&log, nil))
+		})
+		for range 2 { // The restart is no bootstrap.
+			awaitReady(t, c.start(0))
+			if err := c.Stop(0); err != nil {
+				t.Fatal(err)
+			}
+		}
+		synctest.Wait()
+		logged := regexp.MustCompile(`bootstrapped.* data_dir=(.*)`).FindAllStringSubmatch(log.String(), -1)
+		if len(logged) != 1 || logged[0][1] != c.DataDir(0) {
+			t.Errorf("logged %q, want one bootstrap in %s", logged, c.DataDir(0))
+		}
+	})
+}
+
 // Three nodes without their volumes have formed a second cluster. It recalls node-1 when that has its volume again.
 func TestSecondCluster_CannotStopTheFirst(t *testing.T) {
 	for name, size := range map[string]int{"one node": 1, "two nodes": 2, "three nodes": 3} {
@@ -48,6 +82,7 @@ func TestSecondCluster_CannotStopTheFirst(t *testing.T) {
 				for i := range size {
 					c.moveDisk(i, 3+i)
 				}
+				c.set(0, withBootstrap(true))
 				for i := range 3 {
 					awaitReady(t, c.start(i))
 				}
