@@ -45,8 +45,8 @@ var (
 
 	// publicLabels are the labels of metrics that have only such texts.
 	publicLabels = wordSet(`
-		cache cause check code file go_version intent kind le may method name node of operation outcome partition port
-		reason role route severity state suffrage table verdict version who`)
+		cache cause check cluster_id code file go_version intent kind le may method name node of operation outcome
+		partition port reason role route severity state suffrage table verdict version who`)
 
 	// publicErrorCodes are the codes with which a node may refuse a request of debug.
 	publicErrorCodes = wordSet(`unauthorized forbidden denied not_ready not_found wrong_cluster overloaded internal`)
