@@ -59,6 +59,12 @@ func (m *Manager) AllowsWork() bool {
 	return v != nil && v.allowsWork()
 }
 
+// HasWork reports whether anything depends on AllowsWork: a route, a job, a held lock or a hook that promotes a store.
+func (m *Manager) HasWork() bool {
+	self := m.Topology().Node(m.config.NodeID)
+	return (self != nil && len(self.Workloads) > 0) || m.hookCount.Load() > 0 || len(m.leaseHolds.list()) > 0
+}
+
 // AddTransitionHook registers a hook with a dispatcher whose source is m. New work waits for the hook from now on.
 func (m *Manager) AddTransitionHook(dispatcher *hooks.Dispatcher, hook hooks.TransitionFunc) {
 	m.addHookMu.Lock()

@@ -181,8 +181,8 @@ func (v *view) hasLeaseOrGap() bool {
 	return v.leases.IsValidOrInGap(v.registration)
 }
 
-// allowsWork reports whether running jobs and requests may continue. They outlast the lease by Failover.RideThrough,
-// so that the election of a Raft leader does not interrupt them.
+// allowsWork reports whether running jobs and requests may continue. While the voters answer, they outlast the lease by
+// Failover.RideThrough, so that the election of a Raft leader does not interrupt them.
 func (v *view) allowsWork() bool {
 	return v.leases.AllowsWork(v.registration)
 }

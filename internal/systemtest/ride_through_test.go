@@ -141,15 +141,32 @@ func (c workCluster) loseLeader(delay, duration time.Duration) {
 }
 
 func TestRideThrough_LostLeaderEndsNoWorkElsewhere(t *testing.T) {
-	// A round trip of 100 ms or more outlasts the stagger of the campaigns, so the votes split.
-	for _, delay := range []time.Duration{0, 50 * time.Millisecond, 150 * time.Millisecond, 400 * time.Millisecond} {
-		t.Run(fmt.Sprint("delay of ", delay), func(t *testing.T) {
+	const ms = time.Millisecond
+	// A round trip of 100 ms or more outlasts the stagger of the campaigns, so the votes split. One that suddenly
+	// outlasts the rest of the lease looks like a cut, so the longer delays begin before the leader is lost.
+	for name, test := range map[string]struct {
+		before, after time.Duration
+		options       []clustertest.Option
+	}{
+		"no delay":        {},
+		"sudden delay":    {after: 50 * ms},
+		"non-voters":      {after: 50 * ms, options: []clustertest.Option{withoutVote(1)}},
+		"delay of 25 ms":  {before: 25 * ms, after: 25 * ms},
+		"delay of 50 ms":  {before: 50 * ms, after: 50 * ms},
+		"delay of 100 ms": {before: 100 * ms, after: 100 * ms},
+		"growing delay":   {before: 100 * ms, after: 150 * ms},
+	} {
+		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			bubble.Test(t, func(t *testing.T) {
-				c := newWorkCluster(t, 0)
+				c := newWorkCluster(t, 0, test.options...)
 				c.startWork()
+				for _, i := range c.Running() {
+					c.Delay(i, test.before)
+				}
+				time.Sleep(3 * time.Second)
 				failed := time.Now()
-				c.loseLeader(delay, 1500*time.Millisecond)
+				c.loseLeader(test.after, 1500*time.Millisecond)
 				time.Sleep(15 * time.Second)
 				if ended := c.endedSince(failed); len(ended) > 0 {
 					t.Errorf("work has ended on healthy nodes: %q", ended)
@@ -174,7 +191,7 @@ func TestRideThrough_NegativeValueEndsWorkWithTheLease(t *testing.T) {
 
 func TestRideThrough_SuccessorsWaitButRequestsDoNot(t *testing.T) {
 	const rideThrough = 5 * time.Second
-	// Each event follows the failover of node 1, while its work still runs. The successor is the new primary.
+	// Each event follows the failover of node 1, while its work may still run. The successor is the new primary.
 	for name, event := range map[string]func(c workCluster, successor int){
 		"nothing else":      func(workCluster, int) {},
 		"successor crashes": func(c workCluster, successor int) { c.Kill(successor) },
@@ -208,8 +225,14 @@ func TestRideThrough_SuccessorsWaitButRequestsDoNot(t *testing.T) {
 				time.Sleep(2*rideThrough + time.Second)
 
 				took := c.log.list("stream")[0].ended.Sub(failed)
-				if took < rideThrough || took > rideThrough+time.Second {
+				if took < 0 || took > 500*time.Millisecond {
 					t.Errorf("the stream on the isolated node has ended after %v", took)
+				}
+				// The cluster cannot know that, so it waits for the whole ride-through.
+				for _, r := range append(c.log.list("lock"), c.log.list(partition)...) {
+					if waited := r.began.Sub(failed); waited > 0 && waited < rideThrough {
+						t.Errorf("%s has begun on %s after only %v", r.name, r.node, waited)
+					}
 				}
 				c.expectSuccession("lock", "lock", failed)
 				c.expectSuccession(partition, partition, failed)
@@ -309,8 +332,8 @@ func TestRideThrough_EndsWhenTheNodeLearnsOfItsFailover(t *testing.T) {
 	})
 }
 
-// The handler responds a second after the fault, when its node has no lease. Only after an election is it still the
-// owner.
+// The handler responds a second after the fault, when its node has no lease. It is still the owner only if the voters
+// have lost each other, and it has not lost them.
 func TestRideThrough_RespondsOnlyWithALease(t *testing.T) {
 	responses := map[string]func(http.ResponseWriter){
 		"nothing": func(http.ResponseWriter) {},
@@ -326,13 +349,16 @@ func TestRideThrough_RespondsOnlyWithALease(t *testing.T) {
 		t.Run(fmt.Sprint("cut off: ", isCutOff), func(t *testing.T) {
 			t.Parallel()
 			bubble.Test(t, func(t *testing.T) {
-				c := newRouteCluster(t, func(ck *clusterkit.ClusterKit, w http.ResponseWriter, r *http.Request) {
-					time.Sleep(time.Second)
-					if p, _ := ck.GetPartition(queryKey(r)); ck.IsPrimary(p) {
-						t.Error("the node still has a lease")
+				c := newOwnerCluster(t, 4, func(ck *clusterkit.ClusterKit) {
+					serve := func(w http.ResponseWriter, r *http.Request) {
+						time.Sleep(time.Second)
+						if p, _ := ck.GetPartition(queryKey(r)); ck.IsPrimary(p) {
+							t.Error("the node still has a lease")
+						}
+						responses[r.URL.Path[1:]](w)
 					}
-					responses[r.URL.Path[1:]](w)
-				})
+					ck.Mount(workload.Route(ck, "test", queryKey, http.HandlerFunc(serve)))
+				}, withoutStorage, withoutVote(1))
 				time.Sleep(15 * time.Second) // The nodes become voters.
 				replies := make(map[string]<-chan reply)
 				for name := range responses {
@@ -343,9 +369,9 @@ func TestRideThrough_RespondsOnlyWithALease(t *testing.T) {
 					c.Partition(1)
 				} else {
 					c.Partition(0)
-					c.Delay(2, 300*time.Millisecond)
-					time.Sleep(time.Second)
-					c.Delay(2, 0)
+					c.cutBothWays(2, 3)
+					time.Sleep(1100 * time.Millisecond)
+					c.Heal()
 				}
 				for name, pending := range replies {
 					if got := <-pending; (got.status/100 == 2) == isCutOff {

@@ -54,6 +54,13 @@ func (t *Topology) IsStraggler(nodeID string, registration uint64) bool {
 	})
 }
 
+// HasEnded reports whether the node that became active at the index registration has since failed, stopped or left.
+// It is false if t is older than that.
+func (t *Topology) HasEnded(nodeID string, registration uint64) bool {
+	n := t.Node(nodeID)
+	return t.Version >= registration && (n == nil || n.StateIndex > registration)
+}
+
 // WorkWaitsFor returns the ID of a former primary of the partition for which work of the given kind must wait, or "" if
 // the current primary may start it.
 func (t *Topology) WorkWaitsFor(kind WorkloadKind, partition int) string {

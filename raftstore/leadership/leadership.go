@@ -3,7 +3,8 @@
 //
 // Suppose that the leader crashes. Gossip sees its connections close, and wakes [Manager.RunElector] on each voter. One
 // of them campaigns without waiting for Raft's timeout; election.Elector decides which. On the winner,
-// [Manager.ReconcileVoters] later gives the lost vote to another node.
+// [Manager.ReconcileVoters] later gives the lost vote to another node. During the election,
+// [Manager.RunInquiries] lets the work of the other nodes continue, because they reach a majority of the voters.
 package leadership
 
 import (
@@ -14,6 +15,7 @@ import (
 	"time"
 
 	"github.com/skshohagmiah/clusterkit/gossip"
+	"github.com/skshohagmiah/clusterkit/hooks/ownership"
 	"github.com/skshohagmiah/clusterkit/internal/topology"
 	"github.com/skshohagmiah/clusterkit/internal/transport/mesh"
 	"github.com/skshohagmiah/clusterkit/internal/transport/peer"
@@ -48,6 +50,7 @@ type Manager struct {
 	Client         *peer.Client
 	Peers          *mesh.Directory
 	Proposer       *propose.Proposer
+	Ownership      *ownership.Manager
 	ClusterChanged *wakeup.Set
 	Logger         *slog.Logger
 }

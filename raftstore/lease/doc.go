@@ -116,10 +116,22 @@
 // # Ride-through
 //
 // Such a gap only delays new requests, but it would destroy running work: jobs, locks and streams. That
-// work therefore continues until R after the end of the holder's last lease, where R is
+// work therefore continues for up to R after the end of the holder's last lease, where R is
 // Config.RideThrough (expiry.go). A renewal for the same registration proves that no failover has
 // happened in between. A longer lease would be simpler, but would slow the failover of every request. The cost of R is
-// that a silent node's jobs resume late, and that its handlers can overlap with those of the new owner.
+// that a silent node's jobs resume late.
+//
+// Requests do not wait for R, so a holder must tell a lost leader from its own isolation. Once a renewal is D/8 late,
+// it asks the voters every 20 ms whether their logs end its registration (inquiry.go, and package leadership). Work
+// outlasts the lease only while a majority answers, and no voter says yes. A holder that reaches no majority thus
+// cancels its work before the leader may replace it. A handler can still overlap with its successor in these cases:
+//
+//   - The holder loses the leader, but not a majority. It learns of its replacement up to 20 ms and a round trip late.
+//     Voters of release 0.1.0 cannot tell it, so if only those answer, the work continues for R.
+//   - It loses that majority after an answer, which counts for topology.GapTolerance and a round trip.
+//   - It is distant, and its first answers get four round trips. That matters from about 50 ms for each.
+//   - The lease is shorter than a gap; see below.
+//   - It was paused. It then gets its usual time to ask, so that a stall alone cancels nothing.
 //
 // A short lease also has gaps without an election, whenever a round is a few milliseconds late. Whatever R is, work
 // therefore continues for topology.GapTolerance after the last renewal, and the node reports no loss of its quorum

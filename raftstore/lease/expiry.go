@@ -55,10 +55,10 @@ func (l *Leases) HasQuorum() bool {
 
 // WorkRemaining returns how long the jobs, locks and requests that began under a lease for registration may continue,
 // unless the lease is renewed. They outlast the lease by Config.RideThrough, and also outlast a gap, but not a call of
-// Release. Config.Changed reports when the result becomes 0.
+// Release or EndRideThrough. Config.Changed reports when the result becomes 0.
 func (l *Leases) WorkRemaining(registration uint64) time.Duration {
 	lease, ok := l.latest(registration)
-	if !ok {
+	if !ok || lease.Until <= time.Duration(l.rideThroughEnd.Load()) {
 		return 0
 	}
 	return max(0, lease.workDeadline(l.config.RideThrough)-l.config.Clock.Now())

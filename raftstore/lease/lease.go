@@ -95,11 +95,14 @@ const (
 type Leases struct {
 	config   Config
 	validity atomic.Pointer[window] // the latest lease, even if it has expired; nil after Release
+	// rideThroughEnd is the time of the latest EndRideThrough. A lease that had expired by then allows no work.
+	rideThroughEnd atomic.Int64
 
 	mu           sync.Mutex // guards the holder and voter state below
 	holder       holder
 	record       voterRecord
 	duration     time.Duration // the lease duration announced by the last ping
+	roundTrip    time.Duration // from the request of the latest lease to its grant
 	lastPing     time.Duration // when that ping arrived
 	lastTimely   time.Duration // when a grant last arrived in time, or else when the time for the first one starts
 	leaderTerm   uint64        // the last term in which LeaderSilent has seen a leader
@@ -245,6 +248,7 @@ func (l *Leases) applyGrant(g grant) {
 	if old := l.validity.Load(); lease != (Lease{}) && (old == nil || old.lease != lease) {
 		l.validity.Store(newWindow(lease, l.config.Clock))
 		now := l.config.Clock.Now()
+		l.roundTrip = now - lease.RenewedAt
 		if now < lease.Until {
 			l.config.Observer.LeaseRenewed(now-lease.From, lease.Until-now)
 		}

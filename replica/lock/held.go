@@ -55,8 +55,8 @@ func (h *Held) Token() uint64 { return h.token }
 
 // Context returns a context that ends before another caller can acquire the lock. It has the values of the context
 // that was passed to Lock. After Unlock, its cause is context.Canceled. Otherwise the cause matches [ErrLost]:
-// no renewal has succeeded for 90 % of the TTL, the node has had no lease for Failover.RideThrough, it was marked as
-// down, it stops or leaves, or the client has closed.
+// no renewal has succeeded for 90 % of the TTL, the node is cut off or has had no lease for Failover.RideThrough, it
+// was marked as down, it stops or leaves, or the client has closed.
 //
 // Its Err method reads the clock, so it reports a loss immediately when a paused process resumes.
 func (h *Held) Context() context.Context { return heldContext{Context: h.ctx, held: h} }

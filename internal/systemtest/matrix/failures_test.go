@@ -85,7 +85,11 @@ func hung(choose victims) func(*world) {
 		nodes := choose(w)
 		w.beginResponses()
 		checkBystanders := w.watchBystanders(nodes)
+		isPair := len(w.voters()) == 2 // Neither of two voters can replace the other, so their work continues.
 		w.hang(nodes...)
+		if !isPair {
+			w.expectWorkEnds(nodes...)
+		}
 		w.expectFailover(nodes...)
 		checkBystanders()
 		w.resume()
@@ -172,6 +176,9 @@ func lostQuorum(w *world) {
 	w.kill(nodes...)
 	began := time.Now()
 	survivors := w.cluster.Running()
+	if len(w.voters()) > 2 && !w.hasQuorum() {
+		w.expectWorkEnds(survivors...)
+	}
 	w.expectServiceIfQuorum()
 	w.pass(5 * time.Second)
 	returning := nodes[:max(1, len(nodes)-1)]

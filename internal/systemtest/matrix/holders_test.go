@@ -1,6 +1,7 @@
 package matrix
 
 import (
+	"context"
 	"fmt"
 	"slices"
 	"sync"
@@ -8,6 +9,8 @@ import (
 	"time"
 
 	"github.com/skshohagmiah/clusterkit"
+	"github.com/skshohagmiah/clusterkit/internal/topology"
+	"github.com/skshohagmiah/clusterkit/raftstore/lease"
 )
 
 // wrapUpTime is how long a job or the holder of a lock works after its cancellation. A successor that does not wait
@@ -31,6 +34,8 @@ type holders struct {
 	latest map[string]*tenure
 	// interrupted has the tenures that have ended against the will of their holders, oldest first.
 	interrupted []*tenure
+	// work has the node of each handler and job whose context has not ended. The keys are those contexts.
+	work sync.Map
 }
 
 // tenure is one run of a job, or one acquisition of a lock.
@@ -96,6 +101,46 @@ func (h *holders) interrupt(t *tenure) {
 	h.end(t)
 }
 
+// track records that a node is at work until ctx is done.
+func (h *holders) track(ctx context.Context, node *clusterkit.ClusterKit) {
+	h.work.Store(&ctx, node)
+	context.AfterFunc(ctx, func() { h.work.Delete(&ctx) })
+}
+
+// isAtWork reports whether a process has a handler or a job whose context has not ended.
+func (h *holders) isAtWork(node *clusterkit.ClusterKit) bool {
+	for _, worker := range h.work.Range {
+		if worker == node {
+			return true
+		}
+	}
+	return false
+}
+
+// expectWorkEnds is called when the nodes have just lost their majority. It checks that each cancels its work before
+// the cluster replaces it, and that it does so soon after its lease even if the cluster cannot.
+func (w *world) expectWorkEnds(nodes ...int) {
+	w.t.Helper()
+	const (
+		step  = 5 * time.Millisecond
+		slack = 50 * time.Millisecond
+	)
+	isIdle := func(i int) bool { return !w.holders.isAtWork(w.cluster.Node(i)) }
+	for began := time.Now(); ; time.Sleep(step) {
+		nodes = slices.DeleteFunc(slices.Clone(nodes), isIdle)
+		for _, i := range nodes {
+			// A short lease may be replaced while its node still takes the silence for a gap.
+			isReplaced := !w.topology().Active(nodeID(i)) && time.Since(began) > topology.GapTolerance+slack
+			if isReplaced || time.Since(began) > lease.MaxDuration+topology.StopMargin {
+				w.fatalf("%s is still at work %v after it has lost its majority", nodeID(i), time.Since(began))
+			}
+		}
+		if len(nodes) == 0 {
+			return
+		}
+	}
+}
+
 // holderOf returns the process that works on a resource, or nil.
 func (h *holders) holderOf(resource string) *clusterkit.ClusterKit {
 	if t := h.tenureOf(resource); t != nil {
@@ -115,8 +160,8 @@ func (h *holders) tenureOf(resource string) *tenure {
 }
 
 // watchBystanders is called before the victims fail. The result is called when the cluster has recovered. If a quorum
-// has remained, it checks that the other nodes have kept their jobs and locks. Otherwise they must have
-// kept them for Failover.RideThrough.
+// has remained, it checks that the other nodes have kept their jobs and locks. Otherwise the victim is one
+// of two voters, and the other must have kept them for Failover.RideThrough.
 func (w *world) watchBystanders(victims []int) (check func()) {
 	w.holders.mu.Lock()
 	defer w.holders.mu.Unlock()

@@ -31,6 +31,7 @@ func declareJobs(p process) app {
 	run := func(ctx context.Context, name string, token clusterkit.FencingToken, resources ...string) error {
 		t := &tenure{name: name, node: p.node, token: token.Epoch, partition: token.Partition, mayRepeatToken: true}
 		p.holders.begin(t, resources...)
+		p.holders.track(ctx, p.node)
 		<-ctx.Done()
 		p.holders.interrupt(t)
 		return nil

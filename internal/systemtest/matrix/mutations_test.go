@@ -207,12 +207,22 @@ var mutations = []mutation{
 	{
 		defect: "a job starts while its predecessor rides through",
 		edits:  []edit{{"internal/topology/straggler.go", "found && s.Delays(kind)", "found && false"}},
-		cell:   "jobs/hang-leader/3-nodes", symptom: "there are two holders",
+		test:   "internal/systemtest.TestRideThrough_SuccessorsWaitButRequestsDoNot", symptom: "has begun on",
 	},
 	{
 		defect: "a lock passes on while its holder rides through",
 		edits:  []edit{{"replica/lock/internal/queue/queue.go", "t.ID == previousHolder &&", "false &&"}},
-		cell:   "locks/hang-leader/3-nodes", symptom: "there are two holders",
+		test:   "internal/systemtest.TestRideThrough_SuccessorsWaitButRequestsDoNot", symptom: "lock has begun on",
+	},
+	{
+		defect: "a handler rides through although its node reaches no majority",
+		edits:  []edit{{"raftstore/leadership/inquiry.go", "2*fresh > t.voters", "fresh > 0"}},
+		cell:   "routes/hang-leader/3-nodes", symptom: "after it has lost its majority",
+	},
+	{
+		defect: "a voter knows of a replacement only once it has applied it",
+		edits:  []edit{{"raftstore/leadership/inquiry.go", "m.Store.LoggedTopology()", "m.Store.Topology()"}},
+		test:   "internal/systemtest.TestCutOff_WorkEndsBeforeItsSuccessorCanStart", symptom: "was replaced at",
 	},
 	{
 		defect: "a partition that refuses writes waits for HealAfter",

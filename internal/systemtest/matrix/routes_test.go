@@ -52,6 +52,7 @@ func declareRoutes(p process) app {
 		if runs, ok := handlerRuns.Load(r.URL.Query().Get("id")); ok {
 			runs.(*atomic.Int32).Add(1)
 		}
+		p.holders.track(r.Context(), p.node)
 		body, _ := io.ReadAll(r.Body)
 		if !wakeup.Sleep(r.Context(), handlerWork) {
 			return

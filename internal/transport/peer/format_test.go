@@ -57,6 +57,8 @@ func TestCalls_MatchTheGoldenFiles(t *testing.T) {
 		Index: 9, Outcomes: []fsm.Outcome{{}, {Kind: fsm.OutcomeInvalid, Reason: "no such node"}},
 	})
 	golden.Constants(t, "testdata/v18-compare.golden", "client.go", "method")
+	golden.Constants(t, "testdata/v18-replaced.golden", "replaced.go", "method")
+	golden.JSON(t, "testdata/v18-registration.json", Registration{Node: "node-3", Index: 9})
 	golden.JSON(t, "testdata/v18-checksums.json", topology.Checksums{767: 1 << 63, 1030: 7})
 	golden.JSON(t, "testdata/v18-serving.json", ServingRequest{Version: 9, Partitions: []int{0, 5}})
 	golden.JSON(t, "testdata/v18-failover.json", failover.ID{Node: "node-3", Version: 9})

@@ -222,3 +222,5 @@ func TestServer_RefusesAProposalOfVersion11(t *testing.T) {
 		}
 	}
 }
+
+func (*recordingHandler) IsReplaced(Registration) bool { return false }

@@ -63,6 +63,8 @@ func (h *fakeHandler) TakeLoad() load.Sample {
 
 func (h *fakeHandler) LoadSummary() (*load.Summary, error) { return nil, topology.ErrUnavailable }
 
+func (h *fakeHandler) IsReplaced(peer.Registration) bool { return false }
+
 func (h *fakeHandler) Compare(string) topology.Checksums { return nil }
 
 func (h *fakeHandler) Identity() peer.Identity {

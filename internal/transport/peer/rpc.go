@@ -98,6 +98,8 @@ type Handler interface {
 	LoadSummary() (*load.Summary, error)
 	// Compare returns the checksums of this node's topology. fork describes what the caller has found, or is "".
 	Compare(fork string) topology.Checksums
+	// IsReplaced reports whether this node knows that the registration has ended.
+	IsReplaced(r Registration) bool
 	// Identity returns this node's identity.
 	Identity() Identity
 }

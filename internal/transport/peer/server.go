@@ -128,6 +128,8 @@ func (s *Server) dispatch(ctx context.Context, r callRequest) (any, error) {
 		return withArgument(r, s.identity)
 	case methodCompare:
 		return withArgument(r, func(fork string) (any, error) { return h.Compare(fork), nil })
+	case methodReplaced:
+		return withArgument(r, func(asker Registration) (any, error) { return h.IsReplaced(asker), nil })
 	case methodLoad:
 		return h.TakeLoad(), nil
 	case methodSummary:

@@ -49,7 +49,7 @@ func (h *Hold) Context() context.Context { return h.ctx }
 // AwaitLease waits until the node has a lease for the hold, which proves that no other node has become the owner.
 // It returns the cause of the hold's context if that is canceled first. It does not block while the node has a lease.
 //
-// A hold outlasts the lease by Failover.RideThrough. A route calls AwaitLease before it sends anything to the client,
+// A hold may outlast the lease; see package lease. A route calls AwaitLease before it sends anything to the client,
 // so a client never gets a response that a former owner has produced after its successor has started.
 func (h *Hold) AwaitLease() error {
 	if h.HasLease() {
@@ -188,8 +188,8 @@ func (s *Set) begin(ctx context.Context, h *Hold, key string, partition int) (*H
 	return h, nil
 }
 
-// CancelLost cancels the holds of each partition that this node loses, and all holds when it has had no lease for
-// Failover.RideThrough. It runs until ctx is done or the node stops, and then cancels the rest.
+// CancelLost cancels the holds of each partition that this node loses, and all holds when its ride-through
+// ends. It runs until ctx is done or the node stops, and then cancels the rest.
 func (s *Set) CancelLost(ctx context.Context) {
 	_ = s.ownership.WaitUntil(ctx, func() (bool, error) { // The error only says that the node has stopped.
 		// Ask under the lock, so that the answer is not older than any hold.

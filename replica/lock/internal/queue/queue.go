@@ -34,11 +34,7 @@ type Member struct {
 // predates the registration or belongs to another cluster. Otherwise a missing record is proof too: the cluster
 // removes only a node that is down, and a leaving node ends its locks before it removes itself.
 func (m Member) HasFailed(t *topology.Topology) bool {
-	if m.Node == "" || m.Cluster != t.ClusterID || t.Version < m.Registration {
-		return false
-	}
-	node := t.Node(m.Node)
-	return node == nil || node.StateIndex > m.Registration
+	return m.Node != "" && m.Cluster == t.ClusterID && t.HasEnded(m.Node, m.Registration)
 }
 
 // Ticket is one attempt to acquire the lock.
