@@ -95,6 +95,9 @@ type Node struct {
 	Tables []string `json:",omitempty"`
 	// MachineVersions has the highest version that the program supports, for each state machine in Tables.
 	MachineVersions map[string]int `json:",omitempty"`
+	// MissingFields has, for each of Tables, the sorted fields of its record that the program lacks. When the record
+	// grows, the node registers again. Until then it seems to declare the new fields.
+	MissingFields map[string][]string `json:",omitempty"`
 	// Workloads lists the routes and jobs that the node's program has declared, in the order of their declaration.
 	Workloads []Workload `json:",omitempty"`
 	// Storage is the node's Options.Storage.

@@ -79,6 +79,9 @@ type Topology struct {
 	Tables []*Table `json:"tables,omitempty"`
 	// DroppedTables has the last drop of each name, ordered by index. It keeps the newest MaxDroppedTables.
 	DroppedTables []DroppedTable `json:"dropped_tables,omitempty"`
+	// FieldsAddedAt is the Raft index of the last registration that gave a table a field which no member declared.
+	// A writer with an older topology could erase that field.
+	FieldsAddedAt uint64 `json:"fields_added_at,omitempty"`
 	// Restore is the unfinished restore of tables, or nil. PublishedRestore is the ID of the last finished one.
 	Restore          *Restore `json:"restore,omitempty"`
 	PublishedRestore string   `json:"published_restore,omitempty"`

@@ -17,9 +17,13 @@ func (c RegisterNode) apply(d *draft) Outcome {
 		return invalid(err.Error())
 	}
 	isRepeated := c.isRepeated(&d.next)
+	addsField := slices.ContainsFunc(c.Tables, func(table TableDeclaration) bool { return table.addsField(&d.next) })
 	outcome := c.register(d)
 	if outcome.Changed() && !isRepeated {
 		d.recordDeclarations(c.Tables)
+		if addsField && d.next.ClusterVersion >= topology.FieldsVersion {
+			d.next.FieldsAddedAt = d.index
+		}
 	}
 	if outcome.Changed() {
 		d.addSingletons(c.Node.Workloads)
@@ -37,6 +41,7 @@ func (c RegisterNode) register(d *draft) Outcome {
 	}
 	n := d.newNodeRecord(c.Node)
 	n.MachineVersions = declaredVersions(c.Tables)
+	n.MissingFields = missingFields(&d.next, c.Tables)
 	if other := d.next.NodeByUUID(n.UUID); other != nil && other.ID != n.ID {
 		return invalid("uuid belongs to node " + other.ID)
 	}
@@ -160,7 +165,8 @@ func inheritOverrides(n, old *topology.Node) {
 func (d *draft) updateNodeRecord(n, old *topology.Node) Outcome {
 	// A process only adds declarations, so a record with fewer belongs to a delayed registration.
 	n.Hooks |= old.Hooks
-	if SameRecord(old, n) && len(n.Workloads) <= len(old.Workloads) && n.Hooks == old.Hooks {
+	if SameRecord(old, n) && len(n.Workloads) <= len(old.Workloads) && n.Hooks == old.Hooks &&
+		maps.EqualFunc(n.MissingFields, old.MissingFields, slices.Equal) {
 		return unchanged("already registered")
 	}
 	if len(n.Workloads) < len(old.Workloads) {

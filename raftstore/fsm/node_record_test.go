@@ -16,7 +16,7 @@ func TestNewNodeRecord_KeepsOnlyWhatANodeMayDeclare(t *testing.T) {
 	declared := strings.Fields(`ID UUID Incarnation Name IP RaftAddr GossipAddr Zone Weight ForwardOnly NonVoter
 		Services HasTables Tables Workloads Storage Hooks StoreGeneration ReportsPositions RideThrough
 		StoreUsesWrite RoleChangeTimeout Release MinClusterVersion MaxClusterVersion`)
-	computedByRegister := []string{"MachineVersions", "Newcomer"}
+	computedByRegister := []string{"MachineVersions", "MissingFields", "Newcomer"}
 
 	var request topology.Node
 	requested := reflect.ValueOf(&request).Elem()

@@ -1,6 +1,7 @@
 package fsm
 
 import (
+	"cmp"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -77,17 +78,21 @@ func (c RegisterNode) CheckTables(t *topology.Topology) error {
 	return errors.Join(append(errs, checkTableCount(total))...)
 }
 
-// AdmitTables is CheckTables for the leader, before it commits the registration. It also refuses what may be a changed
-// tag in a table of version 11. Apply does not, because release 0.1.0 would decide otherwise.
+// AdmitTables is CheckTables for the leader, before it commits the registration. It also refuses what may be a renamed
+// field, or a changed tag in a table of version 11. Apply does not, because release 0.1.0 would decide otherwise.
 func (c RegisterNode) AdmitTables(t *topology.Topology) error {
+	if err := c.CheckTables(t); err != nil || c.isRepeated(t) {
+		return err
+	}
 	for _, declared := range c.Tables {
-		if recorded := t.Table(declared.Name); recorded != nil && !c.isRepeated(t) {
-			if err := recorded.Format.CheckFirstReader(declared.Format); err != nil {
+		if recorded := t.Table(declared.Name); recorded != nil {
+			renameErr := recorded.Format.CheckRenames(declared.Format, t.RetiredFields(declared.Name))
+			if err := cmp.Or(recorded.Format.CheckFirstReader(declared.Format), renameErr); err != nil {
 				return fmt.Errorf("%s %q: %w", recorded.Options.Kind(), declared.Name, err)
 			}
 		}
 	}
-	return c.CheckTables(t)
+	return nil
 }
 
 // DeclaredNames returns the value of Node.Tables for a registration with the given tables.
@@ -110,7 +115,7 @@ func (c TableDeclaration) check(t *topology.Topology) error {
 	if err := validateTable(c.Name, c.Options); err != nil {
 		return err
 	}
-	const alternative = "a field that may start empty can instead get a new Go name and a new stored name"
+	const alternative = "a field that may start empty can instead be added beside the old one, under a new name"
 	recorded := t.Table(c.Name)
 	if recorded == nil {
 		return nil
