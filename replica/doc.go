@@ -62,9 +62,11 @@
 // name, unless another field has the old stored name. Two fields may therefore swap their stored names, which swaps
 // their values. With protobuf, the stored name is the field's number. A custom codec is checked if it
 // names fields by their cbor or json tags. The fields of a type that encodes itself are not checked.
+// It is also refused to drop a field that a node declares, and add one of the same kind to the same struct.
 //
-// An update preserves the stored fields that its program does not know. It fails with [ErrTypeMismatch] if it cannot
-// tell where they belong, for example because it has changed or removed the element of a slice that had them.
+// An update preserves the stored fields that its program does not know, and Set those that a node still declares.
+// Both fail with [ErrTypeMismatch] if they cannot tell where the fields belong, for example because they have changed
+// or removed the element of a slice that had them.
 // The package cannot detect a custom codec that converts values silently, or two marshalers that accept each other's
 // bytes.
 //

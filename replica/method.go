@@ -40,7 +40,8 @@ type Call[A, R any] func(ctx context.Context, key string, argument A, options ..
 //
 // Declare the method before Start, with the same name and types on every node. If the declaration is
 // invalid, Start and the Call return the error. On a table of Dial only the name and the types matter,
-// and f may be nil. The argument and the result use the default codec.
+// and f may be nil. The argument and the result use the default codec. If the argument sets a field that the
+// primary's build lacks, the method does not run, and the error is [ErrTypeMismatch].
 //
 // A call is not sent to a third node after two nodes have failed to respond to it, in case the method is
 // what crashes them. Its error is then ErrUnknown.
@@ -58,6 +59,8 @@ type method[V, A, R any] struct {
 	f         func(*V, *KeyState, A) (R, error)
 	arguments *codec.Typed[A]
 	results   *codec.Typed[R]
+	// clarify is the result of arguments.Clarifier.
+	clarify func([]byte) []byte
 	// codecs is the value of protocol.Method.Codecs.
 	codecs string
 	// err is the error of the declaration.
@@ -80,6 +83,7 @@ func (m *method[V, A, R]) declare() error {
 		err = fmt.Errorf("replica: method %q of table %q: %w", m.name, t.Name(), err)
 	} else {
 		m.codecs = m.arguments.Name() + "," + m.results.Name()
+		m.clarify = m.arguments.Clarifier()
 	}
 	switch {
 	case t.service == nil:
@@ -95,7 +99,7 @@ func (m *method[V, A, R]) run(key string, stored *combiner.State, call protocol.
 		return nil, fmt.Errorf("%w: method %q uses the codecs %s, but the caller uses %.40s: declare the same types",
 			ErrTypeMismatch, m.name, m.codecs, call.Codecs)
 	}
-	argument, err := m.arguments.Decode(call.Argument)
+	argument, err := m.arguments.DecodeAll(call.Argument) // Without one of its fields, it would be another call.
 	if err != nil {
 		return nil, fmt.Errorf("replica: read the argument of method %q: %w", m.name, err)
 	}
@@ -136,7 +140,7 @@ func (m *method[V, A, R]) call(ctx context.Context, key string, argument A, opti
 	}
 	named := protocol.Method{Name: m.name, Codecs: m.codecs}
 	collected := collectWriteOptions(options)
-	collected.Codec = m.arguments
+	collected.Codec, collected.Clarify = m.arguments, m.clarify
 	if err := m.table.raw.Call(ctx, key, named, collected, encode, decode); err != nil {
 		return zero, err
 	}

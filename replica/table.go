@@ -72,6 +72,9 @@ func validateTable[V any](name string, options Options) (*codec.Typed[V], error)
 
 // newTable adds types to a raw table. The codec may be nil if the raw table is invalid.
 func newTable[V any](raw *rawtable.Table, typed *codec.Typed[V]) *Table[V] {
+	if typed != nil {
+		raw.SetType(typed)
+	}
 	values := rawtable.Values[V]{Table: raw.Name(), Codec: typed}
 	return &Table[V]{raw: raw, values: values, handler: tablehttp.NewTable(raw, values)}
 }
@@ -121,8 +124,8 @@ func declareTable[V any](node *clusterkit.ClusterKit, name string, options Optio
 //
 // The options in the cluster's catalog apply to the table. The first call compares V and the codec
 // with the table's record, and fails with [ErrTypeMismatch] if they conflict. Added and removed fields
-// do not conflict. Calls fail with [ErrDenied] if the client lacks the credentials for streams, or if its role
-// does not allow them.
+// do not conflict, unless they look like a renamed one. Calls fail with [ErrDenied] if the client lacks the
+// credentials for streams, or if its role does not allow them.
 //
 // If the cluster is redeployed with a new ID, calls fail with client.ErrClusterChanged, together with
 // [ErrUnavailable] or [ErrUnknown]. To use the new cluster, create a new client.
@@ -201,6 +204,9 @@ func (t *Table[V]) read(
 
 // Set stores a value under a key, and restarts the key's TTL. The zero value is an ordinary value.
 // The error is [ErrConditionFailed], [ErrTooLarge], [ErrType] or [ErrKeyReused] if the write is refused.
+//
+// While a node declares a field that V lacks, Set keeps that field of the stored value. It then costs as much as
+// Update, and may fail with [ErrTypeMismatch] like it.
 func (t *Table[V]) Set(ctx context.Context, key string, value V, options ...WriteOption) error {
 	encode := func() ([]byte, error) { return t.values.Encode(key, value, false, nil) }
 	collected := collectWriteOptions(options)
@@ -217,6 +223,7 @@ func (t *Table[V]) Delete(ctx context.Context, key string, options ...WriteOptio
 // SetMany stores many values. It sends them to all partitions concurrently, so it is much faster than
 // calling Set for each. It is not atomic: if the error has a [KeyErrors], the keys that it does not list were
 // stored. If the caller's role denies one key, all keys fail. The only option that applies is WithTTL.
+// Like Set, it keeps the fields that only other builds declare.
 func (t *Table[V]) SetMany(ctx context.Context, values map[string]V, options ...WriteOption) error {
 	return rawtable.SetMany(ctx, t.raw, values, collectWriteOptions(options), t.values.Codec.Encode)
 }

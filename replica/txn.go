@@ -129,6 +129,7 @@ func (v TxnTable[V]) GetMany(keys ...string) (map[string]V, error) {
 // [IfRevision]. A condition reads the key, and Set returns [ErrConditionFailed] immediately if it does not hold.
 //
 // If the transaction has read the key, Set preserves the fields of the stored value that V lacks, like Update.
+// Otherwise it keeps those that a node declares, like [Table.Set]. It reads the key only if there are any.
 func (v TxnTable[V]) Set(key string, value V, options ...WriteOption) error {
 	return v.txn.Set(v.table.raw, key, collectWriteOptions(options), func(known protocol.Record) ([]byte, error) {
 		return v.table.values.Encode(key, value, known.Exists, known.Value)

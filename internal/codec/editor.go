@@ -8,8 +8,8 @@ import (
 	"google.golang.org/protobuf/proto"
 )
 
-var errUnknownFields = errors.New("the update would drop fields that this program does not know: " +
-	"upgrade the program, or replace the whole value with Set")
+var errUnknownFields = errors.New("the write would drop fields that this program does not know: " +
+	"upgrade the program, or replace the whole value with Set once no node declares them")
 
 // An Editor decodes and encodes the successive states of one value, and reuses the work of each step in the next.
 //

@@ -91,6 +91,8 @@ type format struct {
 	empty      []string    // encodings of the values that omitempty omits
 	// acceptsUnset makes compare ignore an unknown field for which isUnset is true.
 	acceptsUnset bool
+	// dropsUnplaced makes merge drop an unknown field whose position is gone, instead of failing.
+	dropsUnplaced bool
 }
 
 // A marshaler is a pair of interfaces by which a type encodes and decodes itself.

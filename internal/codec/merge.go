@@ -14,7 +14,7 @@ import (
 //   - updated is the encoding of the value after this program changed it.
 
 // errConverted follows the path of a position in a message.
-var errConverted = errors.New(" was stored as another type: use the type that wrote it, or replace the value with Set")
+var errConverted = errors.New(" was stored as another type: use the type that wrote it, or delete the key")
 
 // compare reports whether stored has struct fields that known lacks. It returns an error if
 // decoding changed anything else.
@@ -76,7 +76,7 @@ func (f *format) compareEntries(s *shape, stored, known map[rawKey]rawValue) (un
 		inEntry := false
 		switch {
 		case !declared:
-			inEntry = !f.acceptsUnset || !f.isUnset(value)
+			inEntry = !f.acceptsUnset || !f.isUnset(value) || stored[markOf(key)] != nil
 		case present:
 			inEntry, err = f.compare(entry.shape, value, knownValue)
 		case s.kind == kindStruct && slices.Contains(f.empty, string(value)):
@@ -137,7 +137,7 @@ func (f *format) merge(s *shape, stored, known, updated []byte) ([]byte, error) 
 			return f.mergeList(s.elem, f.splitList(stored), f.splitList(known), elements)
 		}
 	}
-	if f.hasUnknown(s, stored, known) {
+	if !f.dropsUnplaced && f.hasUnknown(s, stored, known) {
 		return nil, errUnknownFields
 	}
 	return updated, nil
@@ -173,7 +173,7 @@ func (f *format) mergeEntries(s *shape, stored, known, updated map[rawKey]rawVal
 
 func (f *format) mergeList(elem *shape, stored, known, updated []rawValue) ([]byte, error) {
 	moves, ok := matchElements(known, updated, func(i int) bool { return f.hasUnknown(elem, stored[i], known[i]) })
-	if !ok {
+	if !ok && !f.dropsUnplaced {
 		return nil, errUnknownFields
 	}
 	for from, to := range moves {

@@ -83,19 +83,24 @@ func holdsMessages(field protoreflect.FieldDescriptor) bool {
 // visitChildren calls visit for each message that m contains directly.
 func visitChildren(m protoreflect.Message, visit func(protoreflect.Message)) {
 	for field, value := range m.Range {
-		switch {
-		case !holdsMessages(field):
-		case field.IsList():
-			for i := range value.List().Len() {
-				visit(value.List().Get(i).Message())
-			}
-		case field.IsMap():
-			for _, entry := range value.Map().Range {
-				visit(entry.Message())
-			}
-		default:
-			visit(value.Message())
+		visitMessages(field, value, visit)
+	}
+}
+
+// visitMessages calls visit for each message that is the value of a field, or an element of it.
+func visitMessages(field protoreflect.FieldDescriptor, value protoreflect.Value, visit func(protoreflect.Message)) {
+	switch {
+	case !holdsMessages(field):
+	case field.IsList():
+		for i := range value.List().Len() {
+			visit(value.List().Get(i).Message())
 		}
+	case field.IsMap():
+		for _, entry := range value.Map().Range {
+			visit(entry.Message())
+		}
+	default:
+		visit(value.Message())
 	}
 }
 

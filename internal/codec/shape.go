@@ -356,17 +356,21 @@ func (p position) children() []position {
 func (t *Typed[V]) Schema() []byte { return must(json.Marshal(t.schema)) }
 
 // Compatible returns ErrTypeMismatch if this program would misread the values of another format. other is the result
-// of Schema, or a topology.TableFormat in JSON. topology.TableFormat.CheckReader has the rules.
+// of Schema, or a topology.TableFormat in JSON, which may have the fields of Members. The rules are those of
+// topology.TableFormat.CheckReader and CheckRenames.
 func (t *Typed[V]) Compatible(other []byte) (err error) {
 	defer classify(&err, ErrTypeMismatch)
-	var theirs schema
+	var theirs struct {
+		schema
+		Members
+	}
 	if err := json.Unmarshal(other, &theirs); err != nil {
 		return fmt.Errorf("the table's schema is invalid: %w", err)
 	}
 	if theirs.Version != t.schema.Version {
 		return fmt.Errorf("the table's schema has the unknown version %d: upgrade this program", theirs.Version)
 	}
-	return theirs.format().CheckReader(t.Format())
+	return cmp.Or(theirs.format().CheckReader(t.Format()), theirs.format().CheckRenames(t.Format(), theirs.Retired))
 }
 
 // Format returns the codec and the stored shape for the catalog. The caller must not modify the result.

@@ -26,6 +26,8 @@ type Query[Q, A any] struct {
 	method    protocol.Method
 	questions *codec.Typed[Q]
 	answers   *codec.Typed[A]
+	// clarify is the result of questions.Clarifier.
+	clarify func([]byte) []byte
 	// node is nil in a client.
 	node attach.Node
 }
@@ -73,7 +75,9 @@ func DialQuery[Q, A, C, R any](p *Proposer[C, R], name string) (*Query[Q, A], er
 		return nil, fmt.Errorf("statemachine: query %q: %w", name, err)
 	}
 	method := protocol.Method{Name: name, Codecs: questions.Name() + "," + answers.Name()}
-	return &Query[Q, A]{raw: p.raw, method: method, questions: questions, answers: answers}, nil
+	return &Query[Q, A]{
+		raw: p.raw, method: method, questions: questions, answers: answers, clarify: questions.Clarifier(),
+	}, nil
 }
 
 // Ask runs the query on the machine of the key's partition. That has every command that was acknowledged before the
@@ -137,6 +141,7 @@ func (q *Query[Q, A]) encode(question Q) (method protocol.Method, err error) {
 	if method.Argument, err = q.questions.Encode(question); err != nil {
 		return method, fmt.Errorf("statemachine: encode the question of query %q: %w", method.Name, err)
 	}
+	method.Argument = q.clarify(method.Argument)
 	return method, nil
 }
 

@@ -86,8 +86,8 @@ const (
 	// OpMethod runs Method on Keys[0] at the primary, as the call Write.Calls[0].
 	// The response has Result and Revision. The engine does not handle it; package service does.
 	OpMethod
-	// OpDescribe asks any node for the record of the table Keys[0].Table. Result is its format in JSON, and Revision
-	// is its FormatID. The names of the Records are the prefixes that the sender may write.
+	// OpDescribe asks any node for the record of the table Keys[0].Table. Result is a rawtable.Description in JSON,
+	// and Revision is its FormatID. The names of the Records are the prefixes that the sender may write.
 	// The engine does not handle it; package service does.
 	OpDescribe
 	// OpExport reads the page at Export from a snapshot of all tables. Result has the entries in the form of package
@@ -192,7 +192,7 @@ type Write struct {
 	// Scope is the key to which the idempotency keys of the calls belong. Its table may be empty.
 	Scope Key
 	// Reads must be unchanged, or the response is StatusConflict. ReadEpoch is the Response.Epoch
-	// that all of them were made in.
+	// that all of them were made in. See also MarkBlind.
 	Reads     []Read
 	ReadEpoch uint64
 	// Mutations have distinct keys, or else are the successive changes of one key; see Superseded.

@@ -26,6 +26,28 @@ func (r *Request) Tables(yield func(name string) bool) {
 	}
 }
 
+// MarkBlind notes that by the topology with the given version, the sender has all fields that the members declare.
+// The write conflicts if a field has been added since. The version 0 is no mark.
+//
+// A mark uses a field that is otherwise unused, so a node of release 0.1.0 ignores it. Write.MarkBlind is for a write
+// without Reads, and Mutation.MarkBlind for a mutation without a condition.
+func (w *Write) MarkBlind(topologyVersion uint64) { w.ReadEpoch = topologyVersion }
+
+// MarkBlind is Write.MarkBlind for one mutation.
+func (m *Mutation) MarkBlind(topologyVersion uint64) { m.Revision = topologyVersion }
+
+// IsBlindTo reports whether the write has a mark from before the given topology version.
+func (w *Write) IsBlindTo(topologyVersion uint64) bool {
+	isOlder := func(mark uint64) bool { return mark != 0 && mark < topologyVersion }
+	for i := range w.Mutations {
+		m := &w.Mutations[i]
+		if (m.Condition == Always && isOlder(m.Revision)) || (len(w.Reads) == 0 && isOlder(w.ReadEpoch)) {
+			return true
+		}
+	}
+	return false
+}
+
 // FormatSum is a checksum of the topology.Table.FormatID of each table in Request.Tables. The zero value covers
 // no table.
 type FormatSum uint64

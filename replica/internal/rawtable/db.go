@@ -11,6 +11,7 @@ package rawtable
 
 import (
 	"github.com/skshohagmiah/clusterkit/client"
+	"github.com/skshohagmiah/clusterkit/internal/topology"
 	"github.com/skshohagmiah/clusterkit/internal/util/resources"
 	"github.com/skshohagmiah/clusterkit/replica/internal/combiner"
 	"github.com/skshohagmiah/clusterkit/replica/internal/router"
@@ -19,6 +20,9 @@ import (
 
 // DB holds what all tables of one node or one client share. Its methods may be called concurrently.
 type DB struct {
+	// Topology returns the node's latest topology. It is nil on a client. Set it before the first call.
+	Topology func() *topology.Topology
+
 	router  *router.Router
 	updates *combiner.Updater
 	watches *watch.Set

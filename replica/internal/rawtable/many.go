@@ -43,6 +43,9 @@ func SetMany[V any](
 		mutations = append(mutations, protocol.Mutation{Key: t.Key(key), Value: encoded, TTL: o.ttl})
 	}
 	batch.Verify = t.verifyMutations(mutations)
+	if t.values != nil {
+		batch.WriteGroup = t.replaceGroup(batch, o)
+	}
 	batch.WriteMutations(ctx, mutations)
 	return tableerr.AfterChanges(len(values)-batch.Failed(), batch.Err())
 }

@@ -22,6 +22,8 @@ type WriteOptions struct {
 	RequestHash uint64
 	// Codec hashes the value of a Set, or the argument of a method. Such a call needs it for an idempotency key.
 	Codec interface{ Digest(encoded []byte) uint64 }
+	// Clarify, if set, rewrites the argument of a method after Codec has hashed it; see codec.Typed.Clarifier.
+	Clarify func(encoded []byte) []byte
 	// FreesSpace is as in protocol.LogChange.
 	FreesSpace bool
 	// Err is the error of an invalid setting.

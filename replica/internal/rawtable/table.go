@@ -33,6 +33,10 @@ type Table struct {
 	checking chan struct{}
 	// grants caches the result of writeGrants.
 	grants atomic.Pointer[writeGrants]
+
+	// values is nil unless SetType was called for a type that may have fields. lastPlan caches the result of plan.
+	values   Type
+	lastPlan atomic.Pointer[writePlan]
 }
 
 // RemoteTable returns a table for a client. Its first call passes the recorded schema to checkSchema.
@@ -195,6 +199,13 @@ func (t *Table) write(ctx context.Context, mutation protocol.Mutation, options W
 	if err != nil {
 		return err
 	}
+	return t.replace(ctx, mutation, options)
+}
+
+// sendMutation sends a write of one key. blindSince is the argument of protocol.Write.MarkBlind.
+func (t *Table) sendMutation(
+	ctx context.Context, mutation protocol.Mutation, options WriteOptions, blindSince uint64,
+) (protocol.Response, error) {
 	mutation.TTL = options.ttl
 	mutation.Condition = options.condition
 	mutation.Revision = options.revision
@@ -203,11 +214,13 @@ func (t *Table) write(ctx context.Context, mutation protocol.Mutation, options W
 		kind = "delete"
 	}
 	call := t.router.NewCall(ctx, options.idempotencyKey, options.fingerprint(kind, mutation.Value))
-	response, err := t.Send(ctx, mutation.Key.Name, &protocol.Request{Op: protocol.OpWrite, Write: protocol.Write{
+	request := protocol.Request{Op: protocol.OpWrite, Write: protocol.Write{
 		Calls: []protocol.Call{call}, Scope: mutation.Key, Mutations: []protocol.Mutation{mutation},
-	}})
+	}}
+	request.Write.MarkBlind(blindSince)
+	response, err := t.Send(ctx, mutation.Key.Name, &request)
 	if err == nil {
 		options.setRevision(response.Revision)
 	}
-	return err
+	return response, err
 }

@@ -48,6 +48,8 @@ type Txn struct {
 	readBytes, writeBytes            int
 	// held counts the records that were read toward the limit of the client in ctx.
 	held *policy.Reservation
+	// minVersion is the newest topology version that a commit of the transaction has met.
+	minVersion uint64
 	// err makes the attempt fail, whatever the function returns.
 	err error
 }
@@ -79,10 +81,11 @@ func (db *DB) Transact(ctx context.Context, tag string, f func(*Txn) error, opti
 	defer cancel()
 	options.idempotencyKey = policy.TagIdempotencyKey(access.FromContext(ctx), options.idempotencyKey)
 	var priority protocol.Priority
+	var minVersion uint64
 	for conflicts := 0; ; conflicts++ {
 		call := db.router.NewCall(ctx, options.idempotencyKey, options.fingerprint("transact", nil))
 		txn := &Txn{
-			ctx: ctx, db: db, tag: tag, held: policy.NewReservation(ctx),
+			ctx: ctx, db: db, tag: tag, held: policy.NewReservation(ctx), minVersion: minVersion,
 			write:     protocol.Write{Scope: scope, Calls: []protocol.Call{call}},
 			records:   make(map[protocol.Key]protocol.Record),
 			mutations: make(map[protocol.Key]protocol.Mutation),
@@ -94,7 +97,7 @@ func (db *DB) Transact(ctx context.Context, tag string, f func(*Txn) error, opti
 		if !conflict {
 			return err
 		}
-		priority = txn.nextPriority(conflicts + 1)
+		priority, minVersion = txn.nextPriority(conflicts+1), txn.minVersion
 		select {
 		case <-time.After(wakeup.Backoff(conflicts+1, minConflictDelay, maxConflictDelay)):
 		case <-ctx.Done():
@@ -151,6 +154,7 @@ func (txn *Txn) attempt(f func(*Txn) error, options *WriteOptions) (conflict boo
 		if err := txn.db.router.SendByKey(txn.ctx, write.Scope.Name, &request, &response); err != nil {
 			return false, err
 		}
+		txn.minVersion = max(txn.minVersion, response.TopologyVersion)
 		lockReleased = response.Status == protocol.StatusOK || response.Status == protocol.StatusConflict
 	}
 	if err := tableerr.FromResponse(&response); err != nil {

@@ -114,11 +114,18 @@ func (txn *Txn) Set(
 	if err := txn.checkWrite(t, key, &options); err != nil {
 		return err
 	}
-	encoded, err := encode(txn.Loaded(t.Key(key)))
+	known, isKnown := txn.records[t.Key(key)]
+	encoded, err := encode(known)
 	if err != nil {
 		return txn.fail(err)
 	}
-	return txn.buffer(protocol.Mutation{Key: t.Key(key), Value: encoded, TTL: options.ttl})
+	mutation := protocol.Mutation{Key: t.Key(key), Value: encoded, TTL: options.ttl}
+	if isKnown {
+		mutation.Revision = txn.mutations[mutation.Key].Revision // It keeps the mark of a blind write.
+	} else if err := txn.replace(t, &mutation); err != nil {
+		return txn.fail(err)
+	}
+	return txn.buffer(mutation)
 }
 
 // Delete removes a key when the attempt commits.

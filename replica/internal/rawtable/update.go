@@ -28,11 +28,7 @@ func (t *Table) Update(
 	if err != nil {
 		return nil, err
 	}
-	// A round combines the calls of different clients, so its requests carry none of them.
-	if err := policy.Authorize(ctx, protocol.OpGetForUpdate, t.Key(key)); err != nil {
-		return nil, err
-	}
-	if err := t.router.Refusal(ctx, key); err != nil {
+	if err := t.authorizeRound(ctx, key); err != nil {
 		return nil, err
 	}
 
@@ -58,6 +54,15 @@ func (t *Table) Update(
 		return decodeUpdateResult(response.Result)
 	}
 	return nil, nil
+}
+
+// authorizeRound returns an error unless the caller may change a key. A round combines the calls of different clients,
+// so its requests carry none of them.
+func (t *Table) authorizeRound(ctx context.Context, key string) error {
+	if err := policy.Authorize(ctx, protocol.OpGetForUpdate, t.Key(key)); err != nil {
+		return err
+	}
+	return t.router.Refusal(ctx, key)
 }
 
 // The result that is remembered for an Update with an idempotency key starts with one of these bytes.
@@ -114,6 +119,9 @@ func (t *Table) Call(
 		return err
 	}
 	call := t.router.NewCall(ctx, o.idempotencyKey, o.roundFingerprint("method "+method.Name, method.Argument))
+	if o.Clarify != nil {
+		method.Argument = o.Clarify(method.Argument)
+	}
 	response, err := t.Send(ctx, key, &protocol.Request{
 		Op:     protocol.OpMethod,
 		Keys:   []protocol.Key{t.Key(key)},

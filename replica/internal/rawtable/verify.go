@@ -80,6 +80,11 @@ func (t *Table) verifySchema(response *protocol.Response) error {
 	if err := t.checkSchema(response.Result); err != nil {
 		return fmt.Errorf("replica: table %q: %w", t.name, err)
 	}
+	if t.values != nil {
+		if _, err := t.adoptDescribed(response, 0); err != nil {
+			return err
+		}
+	}
 	t.verified.Store(t.db.formats.record(t.name, uint32(response.Revision))) //#nosec G115 -- it is a FormatID
 	return nil
 }

@@ -26,10 +26,19 @@ type Batch struct {
 	// Verify, if set, must succeed for one key of a partition before the partition gets a request.
 	// An unreachable primary therefore fails only its own keys.
 	Verify func(ctx context.Context, name string) error
+	// WriteGroup, if set, takes over the mutations of each partition in WriteMutations.
+	WriteGroup WriteGroupFunc
 
 	mu   sync.Mutex
 	errs tableerr.KeyErrors
 }
+
+// WriteGroupFunc writes the mutations of one partition, with send or otherwise. It may modify them.
+type WriteGroupFunc func(ctx context.Context, group []protocol.Mutation, send SendFunc)
+
+// SendFunc sends mutations of one partition. It returns those whose write had a conflict or a failed condition, and
+// thus no effect. The batch gets all other errors.
+type SendFunc func([]protocol.Mutation) (refused []protocol.Mutation)
 
 // NewBatch returns a batch without errors.
 func NewBatch(r *Router) *Batch {
@@ -109,37 +118,67 @@ func forEachShard[T any](
 // They are not atomic: each key has its own outcome, which Err reports.
 func (b *Batch) WriteMutations(ctx context.Context, mutations []protocol.Mutation) {
 	forEachShard(ctx, b, mutations, mutationName, func(target Shard, group []protocol.Mutation) {
-		for len(group) > 0 {
-			count, size := 0, 0
-			for ; count < min(len(group), protocol.MaxItems) && size < maxBatchBytes; count++ {
-				size += group[count].Size()
-			}
-			b.writeToShard(ctx, target, b.router.NewCall(ctx, "", 0), group[:count])
-			group = group[count:]
+		if b.WriteGroup == nil {
+			b.writeInChunks(ctx, target, group)
+			return
 		}
+		b.WriteGroup(ctx, group, func(group []protocol.Mutation) []protocol.Mutation {
+			return b.writeInChunks(ctx, target, group)
+		})
 	})
 }
 
 func mutationName(m *protocol.Mutation) string { return m.Key.Name }
 
-func (b *Batch) writeToShard(ctx context.Context, target Shard, call protocol.Call, mutations []protocol.Mutation) {
+// writeInChunks is a SendFunc.
+func (b *Batch) writeInChunks(
+	ctx context.Context, target Shard, group []protocol.Mutation,
+) (refused []protocol.Mutation) {
+	for len(group) > 0 {
+		count, size := 0, 0
+		for ; count < min(len(group), protocol.MaxItems) && size < maxBatchBytes; count++ {
+			size += group[count].Size()
+		}
+		refused = append(refused, b.writeToShard(ctx, target, b.router.NewCall(ctx, "", 0), group[:count])...)
+		group = group[count:]
+	}
+	return refused
+}
+
+func (b *Batch) writeToShard(
+	ctx context.Context, target Shard, call protocol.Call, mutations []protocol.Mutation,
+) (refused []protocol.Mutation) {
 	request := protocol.Request{Op: protocol.OpWrite, Write: protocol.Write{
 		Calls: []protocol.Call{call}, Scope: mutations[0].Key, Mutations: mutations,
 	}}
 	var response protocol.Response
 	err := b.router.SendToShard(ctx, target, &request, &response)
 	if err == tableerr.ErrSplit {
-		// Both children have the parent's log, so each finds an earlier attempt of the call.
-		forEachShard(ctx, b, mutations, mutationName, func(child Shard, group []protocol.Mutation) {
-			b.writeToShard(ctx, child, request.Write.Calls[0], group)
-		})
-		return
+		return b.writeToChildren(ctx, request.Write.Calls[0], mutations)
+	}
+	isRefused := response.Status == protocol.StatusConflict || response.Status == protocol.StatusConditionFailed
+	if err == nil && isRefused && b.WriteGroup != nil {
+		return mutations
 	}
 	if err := cmp.Or(err, tableerr.FromResponse(&response)); err != nil {
 		for i := range mutations {
 			b.Fail(mutations[i].Key.Name, err)
 		}
 	}
+	return nil
+}
+
+// writeToChildren continues a call after a split. Each child finds an earlier attempt in the parent's log.
+func (b *Batch) writeToChildren(
+	ctx context.Context, call protocol.Call, mutations []protocol.Mutation,
+) (refused []protocol.Mutation) {
+	forEachShard(ctx, b, mutations, mutationName, func(child Shard, group []protocol.Mutation) {
+		ofChild := b.writeToShard(ctx, child, call, group)
+		b.mu.Lock()
+		defer b.mu.Unlock()
+		refused = append(refused, ofChild...)
+	})
+	return refused
 }
 
 // ReadKeys reads keys of one table from their primaries. It calls found concurrently for those that exist.

@@ -10,6 +10,7 @@ import (
 	"github.com/skshohagmiah/clusterkit/internal/topology"
 	"github.com/skshohagmiah/clusterkit/replica/internal/policy"
 	"github.com/skshohagmiah/clusterkit/replica/internal/protocol"
+	"github.com/skshohagmiah/clusterkit/replica/internal/rawtable"
 	"github.com/skshohagmiah/clusterkit/replica/internal/router"
 	"github.com/skshohagmiah/clusterkit/replica/internal/stats"
 	"github.com/skshohagmiah/clusterkit/replica/internal/tablestate"
@@ -150,6 +151,11 @@ func (c *catalog) apply(in *incoming) (protocol.Status, string) {
 		m.WallClock = options.WallClockTTL
 		m.RestoredRevision = table.restoredRevision
 	}
+	if added := c.topology.FieldsAddedAt; request.Write.IsBlindTo(added) {
+		// No epoch is 0, so this read conflicts. Unlike a refusal here, that comes after the search for a repetition.
+		request.Write.Reads, request.Write.ReadEpoch = []protocol.Read{{Key: request.Write.Mutations[0].Key}}, 0
+		request.TopologyVersion = max(request.TopologyVersion, added)
+	}
 	request.CatalogVersion = min(cmp.Or(request.CatalogVersion, c.topology.Version), c.topology.Version)
 	op.PrimaryOnly = tables > 0 && primaryOnly == tables
 	op.Mixed = primaryOnly > 0 && primaryOnly < tables
@@ -175,7 +181,9 @@ func (c *catalog) explainMissing(name string) (protocol.Status, string) {
 // describe sets the response to an OpDescribe that apply has accepted.
 func (c *catalog) describe(in *incoming) {
 	name := in.Request.Keys[0].Table
-	in.Response.Result, _ = json.Marshal(c.tables[name].Format) // The type always has a JSON form.
+	description := rawtable.Describe(c.topology, name, c.tables[name].Format)
+	in.Response.Result, _ = json.Marshal(description) // The type always has a JSON form.
+	in.Response.TopologyVersion = c.topology.Version
 	in.Response.Revision = uint64(c.tables[name].FormatID)
 	for _, prefix := range policy.WritablePrefixes(in.client, name) {
 		in.Response.Records = append(in.Response.Records, protocol.Record{Name: prefix})

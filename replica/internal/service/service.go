@@ -126,6 +126,7 @@ func newService(node attach.Host) *Service {
 	config.ReadCached = s.readCached
 	s.router = router.New(config)
 	s.db = rawtable.NewDB(s.router)
+	s.db.Topology = node.Topology
 	s.methodCalls = combiner.New(combiner.Config{Spawn: s.spawnForMethods, Send: s.sendToEngine, Slots: s.methodSlots})
 	return s
 }

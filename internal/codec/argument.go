@@ -1,0 +1,114 @@
+package codec
+
+import (
+	"bytes"
+	"reflect"
+	"slices"
+
+	"github.com/skshohagmiah/clusterkit/internal/util/guard"
+)
+
+// DecodeAll has to tell from its bytes whether an unknown field is set, which fails in two cases. A pointer to 0 is
+// set, but looks like an unset number. A struct or an array with only zeros is unset, but looks like a pointer to one.
+// Only the sender knows the type. It therefore marks the first kind of field, and omits the second.
+
+// cborNull is the encoding of nil.
+const cborNull = "\xf6"
+
+// markOf returns the key of the entry that marks a field as set. Its value is null, so every reader can ignore it.
+func markOf(key rawKey) rawKey { return rawKey(must(CBOR.Marshal("\x00" + string(key)))) }
+
+// Clarifier returns a function that rewrites a result of Encode, so that DecodeAll of an older type refuses exactly
+// the fields that are set. The decoded value stays the same. The function is safe for concurrent use. For most types it
+// returns its argument.
+func (t *Typed[V]) Clarifier() func(encoded []byte) []byte {
+	c := clarifier{zeros: make(map[reflect.Type][]byte)}
+	if t.format == cborFormat {
+		c.inspect(t.shape, make(map[*shape]bool))
+	}
+	if !c.hasPointers && len(c.zeros) == 0 {
+		return func(encoded []byte) []byte { return encoded }
+	}
+	return func(encoded []byte) []byte {
+		clarified, _ := c.appendItem(make([]byte, 0, len(encoded)), t.shape, encoded)
+		return clarified
+	}
+}
+
+type clarifier struct {
+	hasPointers bool
+	// zeros has the encoding of the zero value of each field's type, unless that looks unset.
+	zeros map[reflect.Type][]byte
+}
+
+func (c *clarifier) inspect(s *shape, seen map[*shape]bool) {
+	if s == nil || seen[s] {
+		return
+	}
+	seen[s] = true
+	c.inspect(s.elem, seen)
+	for _, f := range s.fields {
+		c.inspect(f.shape, seen)
+		c.hasPointers = c.hasPointers || isNullable(f.typ)
+		_ = guard.Call(func() error { // A marshaler may panic for the zero value, which is then never sent.
+			if zero := cborFormat.zero(f); zero != nil && !cborFormat.isUnset(zero) {
+				c.zeros[f.typ] = zero
+			}
+			return nil
+		})
+	}
+}
+
+func isNullable(t reflect.Type) bool {
+	return t != nil && (t.Kind() == reflect.Pointer || t.Kind() == reflect.Interface)
+}
+
+// appendItem appends the clarified first item of well-formed CBOR to b, and returns what follows that item.
+func (c *clarifier) appendItem(b []byte, s *shape, data []byte) (_, rest []byte) {
+	major, length, rest := readHead(data)
+	switch {
+	case s.custom: // Its unmarshaler may treat a missing field differently.
+	case major == cborMap && s.kind == kindStruct:
+		return c.appendFields(b, s, length, rest)
+	case (major == cborMap && s.kind == kindMap) || (major == cborList && s.kind == kindList):
+		b = append(b, data[:len(data)-len(rest)]...)
+		for range length {
+			if major == cborMap {
+				var key []byte
+				key, rest = cutItem(rest)
+				b = append(b, key...)
+			}
+			b, rest = c.appendItem(b, s.elem, rest)
+		}
+		return b, rest
+	}
+	item, rest := cutItem(data)
+	return append(b, item...), rest
+}
+
+// appendFields is appendItem for the given number of fields of a struct.
+func (c *clarifier) appendFields(b []byte, s *shape, count uint64, data []byte) (_, rest []byte) {
+	start, written := len(b), count
+	for range count {
+		key, value := cutItem(data)
+		f, ok := s.fields[rawKey(key)]
+		if !ok {
+			f.shape = unknownShape // The library names a few fields in its own way.
+		}
+		// No item is a prefix of another.
+		if zero := c.zeros[f.typ]; zero != nil && bytes.HasPrefix(value, zero) {
+			data = value[len(zero):]
+			written--
+			continue
+		}
+		b, data = c.appendItem(append(b, key...), f.shape, value)
+		item := value[:len(value)-len(data)]
+		if isNullable(f.typ) && string(item) != cborNull && cborFormat.isUnset(item) {
+			b = append(append(b, markOf(rawKey(key))...), cborNull...)
+			written++
+		}
+	}
+	head := must(CBOR.Marshal(written))
+	head[0] |= cborMap << 5
+	return slices.Insert(b, start, head...), data
+}

@@ -1,0 +1,56 @@
+package codec
+
+import (
+	"errors"
+	"reflect"
+	"testing"
+	"time"
+)
+
+func TestClarifier_LetsAnOlderTypeRefuseExactlyTheSetFields(t *testing.T) {
+	t.Parallel()
+	type oldItem struct{ Price int }
+	type oldCall struct {
+		Items []oldItem
+		ByID  map[int]oldItem
+	}
+	type options struct{ Retries *int }
+	type item struct {
+		Price   int
+		Options options
+	}
+	type call struct {
+		Items  []item
+		ByID   map[int]item
+		Limit  *int `cbor:"1,keyasint"`
+		Any    any
+		ID     [16]byte
+		At     time.Time
+		Cancel *struct{}
+		Tags   []string
+	}
+	newer, older := must(For[call](nil)), must(For[oldCall](nil))
+	clarify := newer.Clarifier()
+	for _, tc := range []struct {
+		call call
+		want error
+	}{
+		{call{}, nil},
+		{call{Items: make([]item, 30), ByID: map[int]item{7: {Price: 1}}}, nil},
+		{call{Items: []item{{Options: options{new(0)}}}}, ErrTypeMismatch},
+		{call{ByID: map[int]item{7: {Options: options{new(1)}}}}, ErrTypeMismatch},
+		{call{Limit: new(0)}, ErrTypeMismatch},
+		{call{Any: false}, ErrTypeMismatch},
+		{call{ID: [16]byte{15: 1}}, ErrTypeMismatch},
+		{call{Cancel: &struct{}{}}, ErrTypeMismatch},
+		{call{Tags: []string{}}, ErrTypeMismatch},
+	} {
+		sent := clarify(must(newer.Encode(tc.call)))
+		if _, err := older.DecodeAll(sent); !errors.Is(err, tc.want) {
+			t.Errorf("%+v: got %v, want %v", tc.call, err, tc.want)
+		}
+		if got, err := newer.DecodeAll(sent); err != nil || !reflect.DeepEqual(got, tc.call) {
+			t.Errorf("%+v: the same type reads %+v, %v", tc.call, got, err)
+		}
+	}
+}
