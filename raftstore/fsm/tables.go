@@ -115,7 +115,7 @@ func (c TableDeclaration) check(t *topology.Topology) error {
 	if err := validateTable(c.Name, c.Options); err != nil {
 		return err
 	}
-	const alternative = "a field that may start empty can instead be added beside the old one, under a new name"
+	const alternative = "a field that may start empty can instead get a new name, in a build that keeps the old one"
 	recorded := t.Table(c.Name)
 	if recorded == nil {
 		return nil
