@@ -35,7 +35,7 @@ func TestNewNodeRecord_KeepsOnlyWhatANodeMayDeclare(t *testing.T) {
 	firstDerived, _ := requested.Type().FieldByName("State")
 	for field := range requested.Type().Fields() {
 		isFromProcess := slices.Contains(declared, field.Name) ||
-			field.Name == "MachineVersions" || field.Name == "TablesOnDisk"
+			field.Name == "MachineVersions" || field.Name == "MissingFields" || field.Name == "TablesOnDisk"
 		if isInFirstSection := field.Index[0] < firstDerived.Index[0]; isInFirstSection != isFromProcess {
 			t.Errorf("Node.%s is in the wrong section: put the fields of a registration, and only those, before State",
 				field.Name)
