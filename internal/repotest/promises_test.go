@@ -21,6 +21,10 @@ var guarantees = map[string][]string{
 	"Transactions are strictly serializable":    {"TestTransact_ListAppendHistoryIsStrictlySerializable"},
 	"A state machine applies each command once": {"TestFailover_AppliesEachCommandOnce"},
 	"A planned move loses no write":             {"TestPlannedMovesLoseNothing", "TestMove_SurvivesNodeKill"},
+	"A write keeps the fields that its build lacks": {
+		"TestRollout_AWriteKeepsTheFieldsThatAMemberDeclares", "TestRollout_AMergeLosesNoConcurrentUpdate",
+	},
+	"A node that is cut off cancels its handlers": {"TestCutOff_WorkEndsBeforeItsSuccessorCanStart"},
 	"A rolling restart fails no write": {
 		"TestRollingRestart", "TestShutdown_WaitsForCopiesAndReportsMissingOnes",
 	},
