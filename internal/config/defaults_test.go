@@ -97,10 +97,12 @@ func TestCheckTokensEncrypted_RefusesPlainHTTPOnANetwork(t *testing.T) {
 		options Options
 		want    string
 	}{
-		"token":             {Options{AuthToken: someToken}, "Security.AuthToken would cross"},
-		"role":              {Options{Roles: roles}, "Security.Roles would cross"},
-		"plain with files":  {Options{AuthToken: someToken, TLS: files(HTTPPlain)}, "ENCRYPTED_NETWORK=true"},
-		"bind address":      {Options{AuthToken: someToken, HTTPAddr: "[::1]:80", HTTPBindAddr: ":80"}, "Bind.HTTPAddr"},
+		"token":            {Options{AuthToken: someToken}, "Security.AuthToken would cross"},
+		"role":             {Options{Roles: roles}, "Security.Roles would cross"},
+		"plain with files": {Options{AuthToken: someToken, TLS: files(HTTPPlain)}, "ENCRYPTED_NETWORK=true"},
+		"bind address": {
+			Options{AuthToken: someToken, HTTPAddr: "[::1]:80", HTTPBindAddr: ":80"}, "Bind.HTTPAddr",
+		},
 		"no token":          {Options{}, ""},
 		"loopback":          {Options{AuthToken: someToken, HTTPAddr: "localhost:8080"}, ""},
 		"HTTPS":             {Options{AuthToken: someToken, TLS: files(HTTPS)}, ""},

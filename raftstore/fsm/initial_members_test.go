@@ -44,8 +44,12 @@ func TestBootstrap_InitialMembersSetTheMinimum(t *testing.T) {
 		"five scale in":       {14, 3, "a b c d e", []Command{a, b, c, leave("c")}, 1, ""},
 		"the third goes":      {14, 3, "a b c", []Command{a, b, RemoveNode{Node: "c"}}, 1, ""},
 		"the fourth goes":     {14, 3, "a b c d", []Command{a, b, RemoveNode{Node: "d"}}, 2, "c"},
-		"a lower factor":      {14, 3, "a b c", []Command{a, configure(topology.Settings{ReplicationFactor: 2})}, 1, ""},
-		"an explicit minimum": {14, 3, "a b c", []Command{a, configure(topology.Settings{MinInSyncReplicas: 1})}, 1, "b c"},
+		"a lower factor": {
+			14, 3, "a b c", []Command{a, configure(topology.Settings{ReplicationFactor: 2})}, 1, "",
+		},
+		"an explicit minimum": {
+			14, 3, "a b c", []Command{a, configure(topology.Settings{MinInSyncReplicas: 1})}, 1, "b c",
+		},
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()

@@ -130,8 +130,8 @@ func (p *Ports) LogHTTPExposure() {
 	}
 	switch settings := p.HTTPAccess(); {
 	case settings.OwnHostOnly:
-		p.logger.Info("the node has no credentials, so it serves only its own host: set Security.Secret to serve others",
-			"http", p.config.HTTPAddr)
+		p.logger.Info("the node has no credentials, so it serves only its own host: "+
+			"set Security.Secret to serve others", "http", p.config.HTTPAddr)
 	case settings.Authorize != nil || p.policy.HasTokens(): // The API is protected.
 	case settings.AllowAnyone:
 		p.logger.Warn("any client that reaches HTTPAddr can operate the cluster: set Security.AuthToken",

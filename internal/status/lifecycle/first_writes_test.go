@@ -14,9 +14,11 @@ func TestPendingReplicaWork_FirstNodeWaitsUntilItCanWrite(t *testing.T) {
 		isNewOwner bool
 		waits      bool
 	}{
-		"tables":                 {topology.Node{HasTables: true}, true, true},
-		"OnTransition":           {topology.Node{Hooks: topology.HookTransition}, true, true},
-		"StoreUsesWrite":         {topology.Node{Hooks: topology.HookPartitionChange, StoreUsesWrite: true}, true, true},
+		"tables":       {topology.Node{HasTables: true}, true, true},
+		"OnTransition": {topology.Node{Hooks: topology.HookTransition}, true, true},
+		"StoreUsesWrite": {
+			topology.Node{Hooks: topology.HookPartitionChange, StoreUsesWrite: true}, true, true,
+		},
 		"only OnPartitionChange": {topology.Node{Hooks: topology.HookPartitionChange}, true, false},
 		"no store":               {topology.Node{}, true, false},
 		"a restart":              {topology.Node{HasTables: true}, false, false},
