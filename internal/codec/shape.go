@@ -358,7 +358,13 @@ func (t *Typed[V]) Schema() []byte { return must(json.Marshal(t.schema)) }
 // Compatible returns ErrTypeMismatch if this program would misread the values of another format. other is the result
 // of Schema, or a topology.TableFormat in JSON, which may have the fields of Members. The rules are those of
 // topology.TableFormat.CheckReader and CheckRenames.
-func (t *Typed[V]) Compatible(other []byte) (err error) {
+func (t *Typed[V]) Compatible(other []byte) error { return t.compatible(other, true) }
+
+// CompatibleSender is Compatible for a program that only sends values to DecodeAll. It may seem to rename a field,
+// because it reads no stored value, and the receiver refuses a field that it lacks.
+func (t *Typed[V]) CompatibleSender(other []byte) error { return t.compatible(other, false) }
+
+func (t *Typed[V]) compatible(other []byte, readsValues bool) (err error) {
 	defer classify(&err, ErrTypeMismatch)
 	var theirs struct {
 		schema
@@ -370,7 +376,10 @@ func (t *Typed[V]) Compatible(other []byte) (err error) {
 	if theirs.Version != t.schema.Version {
 		return fmt.Errorf("the table's schema has the unknown version %d: upgrade this program", theirs.Version)
 	}
-	return cmp.Or(theirs.format().CheckReader(t.Format()), theirs.format().CheckRenames(t.Format(), theirs.Retired))
+	if err := theirs.format().CheckReader(t.Format()); err != nil || !readsValues {
+		return err
+	}
+	return theirs.format().CheckRenames(t.Format(), theirs.Retired)
 }
 
 // Format returns the codec and the stored shape for the catalog. The caller must not modify the result.

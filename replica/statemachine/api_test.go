@@ -184,18 +184,21 @@ func TestDial_ProposesFromOutsideTheCluster(t *testing.T) {
 		type newerAdd struct {
 			Amount   int64
 			Currency string
+			Limit    *int
 		}
 		newer := must(statemachine.Dial[newerAdd, int64](client, machineName))
 		if total, err := newer.Propose(t.Context(), "alice", newerAdd{Amount: 1}); total != 6 || err != nil {
 			t.Errorf("a command without the new field returned %d, %v", total, err)
 		}
 		_, withField := newer.Propose(t.Context(), "alice", newerAdd{Amount: 1, Currency: "EUR"})
+		_, withZero := newer.Propose(t.Context(), "alice", newerAdd{Amount: 1, Limit: new(0)})
 		_, otherType := must(statemachine.Dial[string, int64](client, machineName)).Propose(t.Context(), "alice", "1")
 		_, unknown := must(statemachine.Dial[add, int64](client, "other")).Propose(t.Context(), "alice", add{})
 		_, tooLarge := counters.Propose(t.Context(), "alice", add{Note: strings.Repeat("x", 1<<20)})
 		asTable := must(replica.Dial[add](client, machineName, replica.Options{})).Set(t.Context(), "alice", add{})
 		for _, tc := range []struct{ got, want error }{
-			{withField, replica.ErrTypeMismatch}, {otherType, replica.ErrTypeMismatch},
+			{withField, replica.ErrTypeMismatch}, {withZero, replica.ErrTypeMismatch},
+			{otherType, replica.ErrTypeMismatch},
 			{unknown, replica.ErrUnknownTable}, {tooLarge, replica.ErrTooLarge}, {asTable, replica.ErrInvalid},
 		} {
 			if !errors.Is(tc.got, tc.want) {

@@ -40,6 +40,8 @@ type Proposer[C, R any] struct {
 	raw      *rawtable.Table
 	commands *codec.Typed[C]
 	results  *codec.Typed[R]
+	// clarify is the result of commands.Clarifier.
+	clarify func([]byte) []byte
 }
 
 // Set is a state machine in all partitions. Create it with [New]. Its methods may be called concurrently.
@@ -121,6 +123,7 @@ func (p *Proposer[C, R]) configure(name string, list []Option) (options, error) 
 		if p.commands, err = codec.For[C](o.codec); err != nil {
 			return fmt.Errorf("the commands: %w", err)
 		}
+		p.clarify = p.commands.Clarifier()
 		if p.results, err = codec.For[R](nil); err != nil {
 			return fmt.Errorf("the results: %w", err)
 		}
@@ -143,7 +146,7 @@ func Dial[C, R any](c *client.Client, name string, options ...Option) (*Proposer
 	if err != nil {
 		return nil, err
 	}
-	p.raw = rawtable.ClientDB(c).RemoteTable(name, o.timeout, p.commands.Compatible)
+	p.raw = rawtable.ClientDB(c).RemoteTable(name, o.timeout, p.commands.CompatibleSender)
 	return p, nil
 }
 
@@ -161,7 +164,7 @@ func Dial[C, R any](c *client.Client, name string, options ...Option) (*Proposer
 //   - ErrAlreadyApplied means that it has taken effect, and that its result is gone or cannot be encoded.
 //   - ErrTypeMismatch and ErrUnknownTable mean that the primary runs a build without this command or this machine.
 func (p *Proposer[C, R]) Propose(ctx context.Context, key string, command C, options ...ProposeOption) (R, error) {
-	o := rawtable.WriteOptions{Codec: p.commands}
+	o := rawtable.WriteOptions{Codec: p.commands, Clarify: p.clarify}
 	if len(options) > 0 {
 		o = collectProposeOptions(o, options)
 	}

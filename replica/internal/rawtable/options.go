@@ -22,7 +22,7 @@ type WriteOptions struct {
 	RequestHash uint64
 	// Codec hashes the value of a Set, or the argument of a method. Such a call needs it for an idempotency key.
 	Codec interface{ Digest(encoded []byte) uint64 }
-	// Clarify, if set, rewrites the argument of a method after Codec has hashed it; see codec.Typed.Clarifier.
+	// Clarify, if set, rewrites a command or a method's argument after Codec has hashed it; see codec.Typed.Clarifier.
 	Clarify func(encoded []byte) []byte
 	// FreesSpace is as in protocol.LogChange.
 	FreesSpace bool

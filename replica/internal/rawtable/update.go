@@ -157,9 +157,13 @@ func (t *Table) Propose(
 	if err != nil {
 		return err
 	}
+	call := t.router.NewCall(ctx, o.idempotencyKey, o.fingerprint("command", command))
+	if o.Clarify != nil {
+		command = o.Clarify(command)
+	}
 	response, err := t.Send(ctx, key, &protocol.Request{Op: protocol.OpWrite, Write: protocol.Write{
 		Scope: t.Key(key),
-		Calls: []protocol.Call{t.router.NewCall(ctx, o.idempotencyKey, o.fingerprint("command", command))},
+		Calls: []protocol.Call{call},
 		Log:   protocol.LogChange{Kind: protocol.LogCommand, Data: command, FreesSpace: o.FreesSpace},
 	}})
 	if err != nil {
