@@ -2,6 +2,7 @@ package replica
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"net/http"
 	"net/http/httptest"
@@ -12,10 +13,12 @@ import (
 	"time"
 
 	"github.com/skshohagmiah/clusterkit"
+	"github.com/skshohagmiah/clusterkit/client"
 	"github.com/skshohagmiah/clusterkit/internal/util/resources"
 	"github.com/skshohagmiah/clusterkit/replica/internal/protocol"
 	"github.com/skshohagmiah/clusterkit/replica/internal/rawtable"
 	"github.com/skshohagmiah/clusterkit/replica/internal/router"
+	"github.com/skshohagmiah/clusterkit/replica/tablebackup"
 )
 
 // The builds of a wallet.
@@ -237,15 +240,22 @@ func (c *readCounter) Send(
 	return c.Transport.Send(ctx, node, request, response)
 }
 
+// dialCountingReads must be the first use of the client's tables.
+func dialCountingReads(t *testing.T, c *client.Client) (*Table[oldWallet], *readCounter) {
+	t.Helper()
+	config := router.ClientConfig(c)
+	counter := &readCounter{Transport: config.Transport}
+	config.Transport = counter
+	resources.GetOrCreate(c, func() *rawtable.DB { return rawtable.NewRemoteDB(config) })
+	table, err := Dial[oldWallet](c, "wallets", Options{})
+	must(t, err)
+	return table, counter
+}
+
 func TestRollout_AWriteReadsOnlyWhileItLasts(t *testing.T) {
 	runRollout(t, func(l *rolloutLab) {
 		t, ctx, c := l.T, l.T.Context(), l.NewClient()
-		config := router.ClientConfig(c)
-		counter := &readCounter{Transport: config.Transport}
-		config.Transport = counter
-		resources.GetOrCreate(c, func() *rawtable.DB { return rawtable.NewRemoteDB(config) })
-		table, err := Dial[oldWallet](c, "wallets", Options{})
-		must(t, err)
+		table, counter := dialCountingReads(t, c)
 		writes := walletWrites(ctx, table, func(f func(*Txn) error) error { return Transact(ctx, c, "a", f) })
 		expect := func(phase string, reads bool) {
 			t.Helper()
@@ -262,6 +272,56 @@ func TestRollout_AWriteReadsOnlyWhileItLasts(t *testing.T) {
 		must(t, errorOfCall(deployWallet[oldWallet](l, 3)))
 		expect("after", false)
 	})
+}
+
+func TestRollout_ATransactionReadsItsWrittenKeysTogether(t *testing.T) {
+	runRollout(t, func(l *rolloutLab) {
+		t, ctx, c := l.T, l.T.Context(), l.NewClient()
+		newer, err := deployWallet[newWallet](l, 3)
+		must(t, err)
+		for _, key := range []string{"{a}0", "{a}99", "{a}recreated"} {
+			must(t, newer.Set(ctx, key, newWallet{Freezes: 1}))
+		}
+		table, counter := dialCountingReads(t, c)
+		must(t, Transact(ctx, c, "a", func(txn *Txn) error {
+			wallets := table.In(txn)
+			for i := range 100 {
+				must(t, wallets.Set(fmt.Sprint("{a}", i), oldWallet{Balance: 5}))
+			}
+			return errors.Join(wallets.Set("{a}99", oldWallet{Balance: 6}), wallets.Set("{a}recreated", oldWallet{}),
+				wallets.Delete("{a}recreated"), wallets.Set("{a}recreated", oldWallet{Balance: 7}))
+		}))
+		if reads := counter.reads.Load(); reads != 1 {
+			t.Errorf("got %d reads, want 1", reads)
+		}
+		wantWallet(t, newer, "{a}0", newWallet{Balance: 5, Freezes: 1})
+		wantWallet(t, newer, "{a}1", newWallet{Balance: 5})
+		wantWallet(t, newer, "{a}99", newWallet{Balance: 6, Freezes: 1})
+		wantWallet(t, newer, "{a}recreated", newWallet{Balance: 7})
+	})
+}
+
+func TestRestore_RefusesARenamedField(t *testing.T) {
+	backup := &exportedTables{}
+	runRollout(t, func(l *rolloutLab) {
+		backup.t = l.T
+		must(l.T, l.Running()[1].App.Set(l.T.Context(), "ann", oldWallet{Balance: 500}))
+		backup.finish(l.Running()[1].App.service)
+	})
+	if err := restoreWallets[renamedWallet](t, backup); !errors.Is(err, ErrInvalid) ||
+		!strings.Contains(err.Error(), `tag it cbor:"Balance"`) {
+		t.Errorf("got %v, want ErrInvalid with the tag", err)
+	}
+	must(t, restoreWallets[bothWallet](t, backup))
+}
+
+// restoreWallets restores a backup into a new cluster whose wallets have the type V.
+func restoreWallets[V any](t *testing.T, backup *exportedTables) (err error) {
+	declare := func(node *clusterkit.ClusterKit) *Table[V] { return New[V](node, "wallets", Options{}) }
+	runLab(t, 1, false, declare, func(l *lab[*Table[V]]) {
+		err = importChunks(l.T, l.Running()[1].App.service, backup.requests(l.T, tablebackup.Options{})...)
+	})
+	return err
 }
 
 func TestRollout_RefusesARenamedField(t *testing.T) {

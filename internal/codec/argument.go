@@ -2,6 +2,7 @@ package codec
 
 import (
 	"bytes"
+	"encoding/hex"
 	"reflect"
 	"slices"
 
@@ -10,13 +11,26 @@ import (
 
 // DecodeAll has to tell from its bytes whether an unknown field is set, which fails in two cases. A pointer to 0 is
 // set, but looks like an unset number. A struct or an array with only zeros is unset, but looks like a pointer to one.
-// Only the sender knows the type. It therefore marks the first kind of field, and omits the second.
+// Only the sender knows the type, so it adds an entry to the struct that marks such a field as set or as unset.
 
 // cborNull is the encoding of nil.
 const cborNull = "\xf6"
 
-// markOf returns the key of the entry that marks a field as set. Its value is null, so every reader can ignore it.
-func markOf(key rawKey) rawKey { return rawKey(must(CBOR.Marshal("\x00" + string(key)))) }
+// The values of a mark are null and false, so a reader that knows no marks ignores it like an unset field.
+const markSet, markUnset = cborNull, "\xf4"
+
+// markOf returns the key of the entry that marks a field. It is text, which the field's encoded key need not be.
+func markOf(key rawKey) rawKey {
+	return rawKey(must(CBOR.Marshal("\x00" + hex.EncodeToString([]byte(key)))))
+}
+
+// isSet reports whether the program that has encoded a struct has set one of its fields.
+func (f *format) isSet(fields map[rawKey]rawValue, key rawKey) bool {
+	if mark, ok := fields[markOf(key)]; ok {
+		return string(mark) == markSet
+	}
+	return !f.isUnset(fields[key])
+}
 
 // Clarifier returns a function that rewrites a result of Encode, so that DecodeAll of an older type refuses exactly
 // the fields that are set. The decoded value stays the same. The function is safe for concurrent use. For most types it
@@ -95,20 +109,24 @@ func (c *clarifier) appendFields(b []byte, s *shape, count uint64, data []byte) 
 		if !ok {
 			f.shape = unknownShape // The library names a few fields in its own way.
 		}
-		// No item is a prefix of another.
-		if zero := c.zeros[f.typ]; zero != nil && bytes.HasPrefix(value, zero) {
-			data = value[len(zero):]
-			written--
-			continue
-		}
 		b, data = c.appendItem(append(b, key...), f.shape, value)
-		item := value[:len(value)-len(data)]
-		if isNullable(f.typ) && string(item) != cborNull && cborFormat.isUnset(item) {
-			b = append(append(b, markOf(rawKey(key))...), cborNull...)
+		if mark := c.markFor(f.typ, value[:len(value)-len(data)]); mark != "" {
+			b = append(append(b, markOf(rawKey(key))...), mark...)
 			written++
 		}
 	}
 	head := must(CBOR.Marshal(written))
 	head[0] |= cborMap << 5
 	return slices.Insert(b, start, head...), data
+}
+
+// markFor returns the value of the mark for a field of type t with the encoded item, or "" if it needs none.
+func (c *clarifier) markFor(t reflect.Type, item []byte) string {
+	switch {
+	case bytes.Equal(item, c.zeros[t]):
+		return markUnset
+	case isNullable(t) && string(item) != cborNull && cborFormat.isUnset(item):
+		return markSet
+	}
+	return ""
 }

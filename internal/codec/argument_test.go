@@ -7,6 +7,32 @@ import (
 	"time"
 )
 
+// lazySet reads an empty list as a map that is not nil.
+type lazySet struct{ members map[string]bool }
+
+func (lazySet) MarshalCBOR() ([]byte, error) { return CBOR.Marshal([]string{}) }
+
+func (s *lazySet) UnmarshalCBOR([]byte) error {
+	s.members = make(map[string]bool)
+	return nil
+}
+
+func TestClarifier_ChangesNoValueOfItsOwnType(t *testing.T) {
+	t.Parallel()
+	type Options struct{ Window struct{ From, To int } }
+	type call struct {
+		*Options
+		Seen  lazySet
+		Limit *int `cbor:"200,keyasint"` // Its key is no valid UTF-8.
+	}
+	typed := must(For[call](nil))
+	want := call{Options: &Options{}, Seen: lazySet{map[string]bool{}}, Limit: new(0)}
+	got, err := typed.DecodeAll(typed.Clarifier()(must(typed.Encode(want))))
+	if err != nil || !reflect.DeepEqual(got, want) {
+		t.Errorf("got %+v, %v; want %+v", got, err, want)
+	}
+}
+
 func TestClarifier_LetsAnOlderTypeRefuseExactlyTheSetFields(t *testing.T) {
 	t.Parallel()
 	type oldItem struct{ Price int }

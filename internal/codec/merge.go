@@ -76,7 +76,7 @@ func (f *format) compareEntries(s *shape, stored, known map[rawKey]rawValue) (un
 		inEntry := false
 		switch {
 		case !declared:
-			inEntry = !f.acceptsUnset || !f.isUnset(value) || stored[markOf(key)] != nil
+			inEntry = !f.acceptsUnset || f.isSet(stored, key)
 		case present:
 			inEntry, err = f.compare(entry.shape, value, knownValue)
 		case s.kind == kindStruct && slices.Contains(f.empty, string(value)):

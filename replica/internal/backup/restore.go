@@ -64,7 +64,8 @@ func (m *Manager) begin(ctx context.Context, chunk *tablebackup.Chunk) error {
 			continue
 		}
 		if existing != nil {
-			if err := table.Format.CheckFirstReader(existing.Format); err != nil {
+			renameErr := table.Format.CheckRenames(existing.Format, nil)
+			if err := cmp.Or(table.Format.CheckFirstReader(existing.Format), renameErr); err != nil {
 				return fmt.Errorf("%w: %q in the backup: %w; or restore it under another name",
 					tableerr.ErrInvalid, table.Name, err)
 			}

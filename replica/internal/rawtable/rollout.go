@@ -244,7 +244,13 @@ func (t *Table) replaceEach(ctx context.Context, batch *router.Batch, group []pr
 	_ = writes.Wait() // The batch has the errors.
 }
 
-// replace prepares a mutation of a key that the attempt has not read. In a rollout it reads the key.
+// pendingMerge is how a transaction must merge a value before it commits.
+type pendingMerge struct {
+	table   *Table
+	members codec.Members
+}
+
+// replace prepares a mutation of a key that the attempt has not read. In a rollout, mergeWrites completes it.
 func (txn *Txn) replace(t *Table, mutation *protocol.Mutation) error {
 	plan, err := t.plan(txn.ctx, mutation.Key.Name, txn.minVersion)
 	if err != nil {
@@ -254,9 +260,28 @@ func (txn *Txn) replace(t *Table, mutation *protocol.Mutation) error {
 		mutation.MarkBlind(plan.version)
 		return nil
 	}
-	if err := txn.Load(mutation.Key); err != nil {
-		return err
+	if txn.pendingMerges == nil {
+		txn.pendingMerges = make(map[protocol.Key]pendingMerge)
 	}
-	mutation.Value, err = t.keepFields(*mutation, txn.Loaded(mutation.Key), plan.members)
-	return err
+	txn.pendingMerges[mutation.Key] = pendingMerge{t, plan.members}
+	return nil
+}
+
+// mergeWrites reads all keys that replace has left, and keeps their fields. An error fails the attempt.
+func (txn *Txn) mergeWrites() {
+	keys := slices.Collect(maps.Keys(txn.pendingMerges))
+	for _, key := range keys {
+		delete(txn.records, key) // It is the attempt's own write.
+	}
+	if txn.Load(keys...) != nil {
+		return
+	}
+	for key, pending := range txn.pendingMerges {
+		var err error
+		mutation := txn.mutations[key]
+		mutation.Value, err = pending.table.keepFields(mutation, txn.Loaded(key), pending.members)
+		if txn.fail(err) != nil || txn.buffer(mutation) != nil {
+			return
+		}
+	}
 }

@@ -38,6 +38,8 @@ type Txn struct {
 	records map[protocol.Key]protocol.Record
 	// mutations has the last change of each key.
 	mutations map[protocol.Key]protocol.Mutation
+	// pendingMerges has the keys among them that still need the fields of other builds. It is nil outside a rollout.
+	pendingMerges map[protocol.Key]pendingMerge
 
 	// claims is what the attempt has asked priority for. It is unused if write.LockID is 0.
 	claims protocol.ClaimSet
@@ -127,6 +129,9 @@ func (txn *Txn) attempt(f func(*Txn) error, options *WriteOptions) (conflict boo
 	if txn.err == nil {
 		started := time.Now()
 		err = tableerr.FromFault(guard.Call(func() error { return f(txn) }))
+		if len(txn.pendingMerges) > 0 && err == nil && txn.err == nil {
+			txn.mergeWrites()
+		}
 		txn.elapsed = time.Since(started)
 	}
 	interruption := txn.err

@@ -133,6 +133,7 @@ func (txn *Txn) Delete(t *Table, key string, options WriteOptions) error {
 	if err := txn.checkWrite(t, key, &options); err != nil {
 		return err
 	}
+	delete(txn.pendingMerges, t.Key(key))
 	return txn.buffer(protocol.Mutation{Key: t.Key(key), Delete: true})
 }
 

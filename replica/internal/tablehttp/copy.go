@@ -2,6 +2,7 @@ package tablehttp
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"fmt"
 	"net/http"
@@ -57,7 +58,7 @@ func checkCopy(from, to *topology.Table) error {
 	if from.Name == to.Name {
 		return fmt.Errorf("%w: a table cannot be copied to itself: name two tables", tableerr.ErrInvalid)
 	}
-	if err := from.Format.CheckReader(to.Format); err != nil {
+	if err := cmp.Or(from.Format.CheckReader(to.Format), from.Format.CheckRenames(to.Format, nil)); err != nil {
 		return fmt.Errorf("%w: %q has another codec or type than the program of %q (%w): "+
 			"convert the values with a program of your own", tableerr.ErrInvalid, from.Name, to.Name, err)
 	}
