@@ -10,6 +10,7 @@ import (
 
 	"github.com/skshohagmiah/clusterkit"
 	"github.com/skshohagmiah/clusterkit/clustertest"
+	"github.com/skshohagmiah/clusterkit/internal/auth/authority"
 	"github.com/skshohagmiah/clusterkit/internal/testutil/bubble"
 	"github.com/skshohagmiah/clusterkit/workload"
 )
@@ -127,6 +128,58 @@ func TestCutOff_StoreIsDemotedBeforeItsSuccessorIsPromoted(t *testing.T) {
 			t.Error("the partition has a new primary, and the former one has not been revoked")
 		}
 	})
+}
+
+// A handshake with a distant voter outlasts the rest of the lease, so the connection must be open already.
+func TestCutOff_LostLeaderEndsNoWorkAmongDistantVoters(t *testing.T) {
+	const ms = time.Millisecond
+	secret := authority.NewSecret()
+	withSecret := func(_ int, o *clusterkit.Options) { o.Security = clusterkit.Security{Secret: secret} }
+	for name, test := range map[string]struct {
+		delays   []time.Duration // of each node's messages
+		isKilled bool
+		sudden   time.Duration // the followers' delay from the loss on
+	}{
+		"one of three":            {delays: []time.Duration{0, 0, 150 * ms}},
+		"one of three, in a kill": {delays: []time.Duration{0, 0, 150 * ms}, isKilled: true},
+		"two of five":             {delays: []time.Duration{0, 0, 0, 150 * ms, 150 * ms}},
+		"three of five":           {delays: []time.Duration{0, 0, 100 * ms, 100 * ms, 100 * ms}},
+		"a sudden delay":          {delays: []time.Duration{0, 0, 0}, sudden: 90 * ms},
+	} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			bubble.Test(t, func(t *testing.T) {
+				c := workCluster{log: new(workLog)}
+				c.ownerCluster = newOwnerCluster(t, len(test.delays), func(ck *clusterkit.ClusterKit) {
+					workload.RunOnPrimary(ck, "work", func(ctx context.Context, _ int, k clusterkit.FencingToken) error {
+						c.log.run(ctx, ck.GetMyNodeID(), k.PartitionID)
+						return nil
+					})
+				}, withSecret, withoutStorage)
+				time.Sleep(15 * time.Second) // The nodes become voters.
+				for step := range time.Duration(5) {
+					for i, delay := range test.delays {
+						c.Delay(i, delay*(step+1)/5)
+					}
+					time.Sleep(time.Second)
+				}
+				time.Sleep(20 * time.Second)
+				failed := time.Now()
+				if test.isKilled {
+					c.Kill(0)
+				} else {
+					c.Partition(0)
+				}
+				for i := 1; i < len(test.delays); i++ {
+					c.Delay(i, test.delays[i]+test.sudden)
+				}
+				time.Sleep(5 * time.Second)
+				if ended := c.endedSince(failed); len(ended) > 0 {
+					t.Errorf("work has ended on healthy nodes: %q", ended)
+				}
+			})
+		})
+	}
 }
 
 // In each case the leases end, but no node can be replaced without a voter that it still reaches.

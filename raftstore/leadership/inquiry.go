@@ -18,10 +18,15 @@ import (
 // inquiryInterval is the delay between two questions to a voter, and the tick of an inquiry's clock.
 const inquiryInterval = 20 * time.Millisecond
 
+// keepOpenInterval is how often a node with work asks without need. peer.Client then keeps the connections open, which
+// matters because the handshakes with a distant voter take longer than an inquiry can wait.
+const keepOpenInterval = 3 * time.Second
+
 // answer is what one voter knows about this node's registration.
 type answer struct {
-	voter      string // a UUID
-	isReplaced bool
+	voter        string // a UUID
+	registration uint64 // that of the question, or 0 if the voter has not responded
+	isReplaced   bool
 }
 
 // tally decides from the voters' answers whether work may continue. It does no I/O and reads no clock.
@@ -53,76 +58,98 @@ func (t *tally) allowsWork() bool {
 	return !t.isReplaced && (hasQuorum || t.now < t.timing.Timeout)
 }
 
+// inquirer asks the voters, one question at a time for each. A question outlives the inquiry that has sent it, because
+// canceling it would close its connection.
+type inquirer struct {
+	*Manager
+	askers  sync.WaitGroup
+	answers chan answer
+	pending map[string]bool // the voters whose answer has not been received
+}
+
 // RunInquiries asks the voters whenever this node has work and its lease is late, until ctx is canceled.
 func (m *Manager) RunInquiries(ctx context.Context) error {
 	changed, unsubscribe := m.ClusterChanged.Subscribe()
 	defer unsubscribe()
+	q := inquirer{Manager: m, answers: make(chan answer), pending: make(map[string]bool)}
+	defer q.askers.Wait()
+	keepOpen := time.NewTicker(keepOpenInterval)
+	defer keepOpen.Stop()
 	for ctx.Err() == nil {
+		var due <-chan time.Time
 		registration := m.Ownership.Registration()
-		switch timing, needed := m.Leases.NextInquiry(registration); {
-		case !needed:
-			wakeup.Wait(ctx, changed)
-		case timing.Wait > 0 || !m.Ownership.HasWork():
-			wakeup.Sleep(ctx, max(timing.Wait, inquiryInterval))
-		default:
-			m.inquire(ctx, registration, timing)
+		if timing, needed := m.Leases.NextInquiry(registration); needed && timing.Wait <= 0 && m.Ownership.HasWork() {
+			q.inquire(ctx, registration, timing)
+			continue
+		} else if needed {
+			due = time.After(max(timing.Wait, inquiryInterval))
+		}
+		select {
+		case <-keepOpen.C:
+			if m.Ownership.HasWork() {
+				q.ask(ctx, registration)
+			}
+		case a := <-q.answers:
+			delete(q.pending, a.voter)
+		case <-due:
+		case <-changed:
+		case <-ctx.Done():
 		}
 	}
 	return nil
 }
 
 // inquire keeps asking the voters until the lease is renewed or the work has ended.
-func (m *Manager) inquire(ctx context.Context, registration uint64, timing lease.Inquiry) {
-	var askers sync.WaitGroup
-	defer askers.Wait()
-	ctx, cancel := context.WithCancel(ctx)
-	defer cancel()
-	voters, answers := m.Store.Servers(), make(chan answer)
-	question := peer.Registration{Node: m.Self.ID, Index: registration}
-	for _, voter := range voters {
-		askers.Go(func() { m.keepAsking(ctx, voter, question, answers) })
-	}
+func (q *inquirer) inquire(ctx context.Context, registration uint64, timing lease.Inquiry) {
 	ticker := time.NewTicker(inquiryInterval)
 	defer ticker.Stop()
-	t := tally{timing: timing, voters: len(voters), answeredAt: make(map[string]time.Duration)}
-	for t.allowsWork() {
+	t := tally{timing: timing, voters: len(q.Store.Servers()), answeredAt: make(map[string]time.Duration)}
+	for q.ask(ctx, registration); t.allowsWork(); {
 		select {
-		case a := <-answers:
-			t.record(a)
+		case a := <-q.answers:
+			if delete(q.pending, a.voter); a.registration == registration {
+				t.record(a)
+			}
 		case <-ticker.C:
 			t.now += inquiryInterval
+			q.ask(ctx, registration)
 		case <-ctx.Done():
 			return
 		}
-		if next, needed := m.Leases.NextInquiry(registration); !needed || next.Wait > 0 {
+		if next, needed := q.Leases.NextInquiry(registration); !needed || next.Wait > 0 {
 			return
 		}
 	}
-	m.Leases.EndRideThrough()
+	q.Leases.EndRideThrough()
 	wakeup.Wait(ctx, ticker.C) // If the lease is still valid, the next inquiry would follow immediately.
 }
 
-// keepAsking passes on the answers of one voter, which may be this node, until ctx is done.
-func (m *Manager) keepAsking(
-	ctx context.Context, voter raftstore.Server, question peer.Registration, answers chan<- answer,
-) {
-	for ok := true; ok; ok = wakeup.Sleep(ctx, inquiryInterval) {
-		var err error
-		a := answer{voter: voter.UUID}
-		if voter.UUID == m.Self.UUID {
-			a.isReplaced = m.IsReplaced(question)
-		} else {
-			a.isReplaced, err = m.Client.IsReplaced(ctx, m.Peers.ServerAddr(voter), question)
-		}
-		// A voter of release 0.1.0 refuses the question. That still shows that this node is not cut off from it.
-		if err != nil && !errors.Is(err, topology.ErrInvalid) {
+// ask sends the question to each voter that has none pending, which may include this node.
+func (q *inquirer) ask(ctx context.Context, registration uint64) {
+	for _, voter := range q.Store.Servers() {
+		if q.pending[voter.UUID] {
 			continue
 		}
-		select {
-		case answers <- a:
-		case <-ctx.Done():
-		}
+		q.pending[voter.UUID] = true
+		q.askers.Go(func() {
+			select {
+			case q.answers <- q.askVoter(ctx, voter, peer.Registration{Node: q.Self.ID, Index: registration}):
+			case <-ctx.Done():
+			}
+		})
 	}
+}
+
+func (q *inquirer) askVoter(ctx context.Context, voter raftstore.Server, question peer.Registration) answer {
+	if voter.UUID == q.Self.UUID {
+		return answer{voter.UUID, question.Index, q.IsReplaced(question)}
+	}
+	isReplaced, err := q.Client.IsReplaced(ctx, q.Peers.ServerAddr(voter), question)
+	// A voter of release 0.1.0 refuses the question. That still shows that this node is not cut off from it.
+	if err != nil && !errors.Is(err, topology.ErrInvalid) {
+		return answer{voter: voter.UUID}
+	}
+	return answer{voter.UUID, question.Index, isReplaced}
 }
 
 // IsReplaced implements peer.Handler. It includes the entries that this node has stored but not applied: the leader

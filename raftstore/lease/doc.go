@@ -133,6 +133,9 @@
 //   - The lease is shorter than a gap; see below.
 //   - It was paused. It then gets its usual time to ask, so that a stall alone cancels nothing.
 //
+// A holder with work also asks every 3 s, so that its connections to the voters are open. If the leader is lost, and
+// round trips suddenly take over 200 ms, the holder cannot tell that from a cut, and cancels its work.
+//
 // A short lease also has gaps without an election, whenever a round is a few milliseconds late. Whatever R is, work
 // therefore continues for topology.GapTolerance after the last renewal, and the node reports no loss of its quorum
 // (Leases.HasQuorum). In the argument below, R stands for the longer of the two times.

@@ -6,8 +6,8 @@ import (
 	"github.com/skshohagmiah/clusterkit/internal/topology"
 )
 
-// roundTripsPerAnswer is how many round trips the first answer of a voter may take. TCP, TLS and the request need one
-// each, and the fourth allows for a voter that is further away than the leader.
+// roundTripsPerAnswer is how many round trips the first answer of a voter may take. That allows for a voter that is
+// further away than the leader, or for a connection that has broken.
 const roundTripsPerAnswer = 4
 
 // answerMargin is how long after the lease the first answers may arrive. The leader waits 100 ms longer than a default
