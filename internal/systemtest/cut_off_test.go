@@ -151,10 +151,11 @@ func TestCutOff_LostLeaderEndsNoWorkAmongDistantVoters(t *testing.T) {
 			bubble.Test(t, func(t *testing.T) {
 				c := workCluster{log: new(workLog)}
 				c.ownerCluster = newOwnerCluster(t, len(test.delays), func(ck *clusterkit.ClusterKit) {
-					workload.RunOnPrimary(ck, "work", func(ctx context.Context, _ int, k clusterkit.FencingToken) error {
-						c.log.run(ctx, ck.GetMyNodeID(), k.PartitionID)
+					job := func(ctx context.Context, _ int, token clusterkit.FencingToken) error {
+						c.log.run(ctx, ck.GetMyNodeID(), token.PartitionID)
 						return nil
-					})
+					}
+					workload.RunOnPrimary(ck, "work", job)
 				}, withSecret, withoutStorage)
 				time.Sleep(15 * time.Second) // The nodes become voters.
 				for step := range time.Duration(5) {
@@ -173,7 +174,8 @@ func TestCutOff_LostLeaderEndsNoWorkAmongDistantVoters(t *testing.T) {
 				for i := 1; i < len(test.delays); i++ {
 					c.Delay(i, test.delays[i]+test.sudden)
 				}
-				time.Sleep(5 * time.Second)
+				// Each lease has ended by then. Later, a planned move or a very long election may rightly end work.
+				time.Sleep(1500 * ms)
 				if ended := c.endedSince(failed); len(ended) > 0 {
 					t.Errorf("work has ended on healthy nodes: %q", ended)
 				}

@@ -62,6 +62,7 @@ func (t *tally) allowsWork() bool {
 // canceling it would close its connection.
 type inquirer struct {
 	*Manager
+	client  *peer.Client // has its own connections, which no other call can occupy
 	askers  sync.WaitGroup
 	answers chan answer
 	pending map[string]bool // the voters whose answer has not been received
@@ -71,7 +72,8 @@ type inquirer struct {
 func (m *Manager) RunInquiries(ctx context.Context) error {
 	changed, unsubscribe := m.ClusterChanged.Subscribe()
 	defer unsubscribe()
-	q := inquirer{Manager: m, answers: make(chan answer), pending: make(map[string]bool)}
+	q := inquirer{Manager: m, client: peer.NewClient(m.Port), answers: make(chan answer), pending: map[string]bool{}}
+	defer q.client.Close()
 	defer q.askers.Wait()
 	keepOpen := time.NewTicker(keepOpenInterval)
 	defer keepOpen.Stop()
@@ -144,7 +146,7 @@ func (q *inquirer) askVoter(ctx context.Context, voter raftstore.Server, questio
 	if voter.UUID == q.Self.UUID {
 		return answer{voter.UUID, question.Index, q.IsReplaced(question)}
 	}
-	isReplaced, err := q.Client.IsReplaced(ctx, q.Peers.ServerAddr(voter), question)
+	isReplaced, err := q.client.IsReplaced(ctx, q.Peers.ServerAddr(voter), question)
 	// A voter of release 0.1.0 refuses the question. That still shows that this node is not cut off from it.
 	if err != nil && !errors.Is(err, topology.ErrInvalid) {
 		return answer{voter: voter.UUID}
