@@ -25,6 +25,7 @@ type refusedKey struct{}
 
 var errOtherHost = codeForbidden.errorf("this node has no credentials, so it serves only its own host: create a " +
 	"secret with `clusterkit keys generate`, and give it to every node as CLUSTER_SECRET (Security.Secret); " +
+	"a mounted handler is then open unless you wrap it in Authenticate; " +
 	"INSECURE=true also lets other hosts in, but allows them every operation")
 
 // Enforce reports whether the connection of r meets Access.OwnHostOnly and, according to Request.TLS, the requirement.

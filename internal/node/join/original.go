@@ -7,9 +7,9 @@ package join
 // would then take its place. So a node that starts at a new address calls its former one. If another process with its
 // identity responds there, the node marks its DataDir, which then stays refused.
 //
-// A refusal by the leader is no such evidence. It may be due to the lease of the node's previous process, and it also
-// strikes an original whose copy has taken its place. For the same reason, the DataDir itself records the address: the
-// Raft log of an original can hold the registration of its copy.
+// A refusal by the leader is no such evidence, but only a reason for one more call. It may be due to the lease of the
+// node's previous process, and it also strikes an original whose copy has taken its place. For the same reason, the
+// DataDir itself records its address: the Raft log of an original can hold the registration of its copy.
 
 import (
 	"context"
@@ -17,6 +17,7 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"strings"
 	"time"
 
 	"github.com/skshohagmiah/clusterkit/internal/node/membership"
@@ -26,7 +27,8 @@ import (
 )
 
 const (
-	// addressFile is the file in DataDir with the RaftAddr at which that DataDir has last registered.
+	// addressFile is the file in DataDir with the RaftAddr at which that DataDir has last registered. After a space
+	// follows the one before that, if there is any.
 	addressFile = "address"
 	// originalWait is how long a silent former address can delay a start. WatchForOriginal hears later responses.
 	originalWait = 250 * time.Millisecond
@@ -37,13 +39,14 @@ const (
 // It sends nothing unless the node's address has changed.
 func (m *RecordMaintainer) CheckOriginal(ctx context.Context) error {
 	recorded, _ := os.ReadFile(filepath.Join(m.config.DataDir, addressFile))
-	m.formerAddr, m.isAddrRecorded = string(recorded), string(recorded) == m.Self.RaftAddr
+	m.formerAddr, m.earlierAddr, _ = strings.Cut(string(recorded), " ")
+	m.isAddrRecorded = m.formerAddr == m.Self.RaftAddr
 	if m.formerAddr == "" { // Release 0.1.0 records no address.
 		if record := m.Store.LastKnownTopology().NodeByUUID(m.Self.UUID); record != nil {
 			m.formerAddr = record.RaftAddr
 		}
 	}
-	return m.callFormerAddr(ctx, originalWait)
+	return m.callOriginal(ctx, m.formerAddr, originalWait)
 }
 
 // WatchForOriginal continues the search of CheckOriginal until the node has registered, and then records its address.
@@ -52,7 +55,7 @@ func (m *RecordMaintainer) WatchForOriginal(ctx context.Context) error {
 		return nil
 	}
 	for {
-		err := m.callFormerAddr(ctx, joinRequestTimeout)
+		err := m.callOriginal(ctx, m.formerAddr, joinRequestTimeout)
 		if err != nil || !wakeup.Sleep(ctx, membership.RetryInterval) {
 			return err
 		}
@@ -60,28 +63,40 @@ func (m *RecordMaintainer) WatchForOriginal(ctx context.Context) error {
 			break
 		}
 	}
-	if err := fsutil.WriteDurably(filepath.Join(m.config.DataDir, addressFile), []byte(m.Self.RaftAddr)); err != nil {
+	addrs := m.Self.RaftAddr + " " + m.formerAddr
+	if err := fsutil.WriteDurably(filepath.Join(m.config.DataDir, addressFile), []byte(addrs)); err != nil {
 		m.logger.Warn("cannot record this node's address in DataDir", "error", err)
 	}
 	return nil
 }
 
-// callFormerAddr refuses the node if another process with its identity responds at its former address. The node may
-// also reach itself there, for example through NAT, or an unrelated node that has taken over the address.
-func (m *RecordMaintainer) callFormerAddr(ctx context.Context, timeout time.Duration) error {
-	if m.formerAddr == "" || m.formerAddr == m.Self.RaftAddr {
+// findOriginal makes the call that follows a refusal by the leader. A copy may have registered among other copies,
+// before it could reach its original. Or the original may have moved too, to the address that the leader names.
+func (m *RecordMaintainer) findOriginal(ctx context.Context, refusal error) error {
+	addr := m.earlierAddr
+	if m.formerAddr != m.Self.RaftAddr {
+		_, addr, _ = strings.Cut(refusal.Error(), " is still registered at ") // Release 0.1.0 has this text too.
+		addr, _, _ = strings.Cut(addr, ",")
+	}
+	return m.callOriginal(ctx, addr, joinRequestTimeout)
+}
+
+// callOriginal refuses the node if another process with its identity responds at addr. The node may also reach itself
+// there, for example through NAT, or an unrelated node that has taken over the address.
+func (m *RecordMaintainer) callOriginal(ctx context.Context, addr string, timeout time.Duration) error {
+	if addr == "" || addr == m.Self.RaftAddr {
 		return nil
 	}
 	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
-	other, err := m.Client.Identity(ctx, m.formerAddr)
+	other, err := m.Client.Identity(ctx, addr)
 	if err != nil || other.UUID != m.Self.UUID || other.Incarnation == m.Self.Incarnation {
 		return nil
 	}
 	return m.refusePermanently(fmt.Sprintf("DataDir %s is a copy, and its original has responded as node %s at %s. "+
 		"To copy a cluster, restore its backup into a new one. To move the node without losing its later writes, "+
 		"stop it, move this directory aside, and copy its DataDir again. Only if the original is permanently lost",
-		m.config.DataDir, m.Self.ID, m.formerAddr))
+		m.config.DataDir, m.Self.ID, addr))
 }
 
 // refusePermanently returns ErrRefused with the given reason, and marks DataDir so that later starts fail too.

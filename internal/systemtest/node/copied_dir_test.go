@@ -172,33 +172,66 @@ func TestCopiedDataDir_CanStillMoveTheNode(t *testing.T) {
 }
 
 // The copy has taken the place of its original while that was down. The original returns once the copy is gone.
-func TestCopiedDataDir_NeverMarksTheOriginal(t *testing.T) {
-	for name, host := range map[string]int{"same address": 2, "new address": 4} {
-		t.Run(name, func(t *testing.T) {
-			runWithFixedAddresses(t, func(t *testing.T, c *cluster) {
-				c.copyNode3()
-				c.start(3)
-				awaitActiveAt(t, c.App(0), "node-3", 3)
-				if host != 2 {
-					c.moveDisk(2, host)
-					c.set(host, withID("node-3"))
-				}
-				for range 2 {
-					// Either process may win, depending on their incarnations.
-					if c.Start(host) == nil {
-						time.Sleep(10 * time.Second)
-					}
-					c.Kill(host)
-					if _, err := os.Stat(c.markerPath(host)); !errors.Is(err, os.ErrNotExist) {
-						t.Fatalf("Stat of the original's marker = %v, want none", err)
-					}
-				}
-				c.Kill(3)
-				c.start(host)
-				awaitActiveAt(t, c.App(0), "node-3", host)
-			})
-		})
-	}
+func TestCopiedDataDir_NeverMarksANodeThatHasNotMoved(t *testing.T) {
+	runWithFixedAddresses(t, func(t *testing.T, c *cluster) {
+		c.copyNode3()
+		c.start(3)
+		awaitActiveAt(t, c.App(0), "node-3", 3)
+		for range 2 {
+			// Either process may win, depending on their incarnations.
+			if c.Start(2) == nil {
+				time.Sleep(10 * time.Second)
+			}
+			c.Kill(2)
+			if _, err := os.Stat(c.markerPath(2)); !errors.Is(err, os.ErrNotExist) {
+				t.Fatalf("Stat of the original's marker = %v, want none", err)
+			}
+		}
+		c.Kill(3)
+		c.start(2)
+		awaitActiveAt(t, c.App(0), "node-3", 2)
+	})
+}
+
+// A pod gets a new address with each restart, so its original is no longer where the copy has last seen it. If both
+// have moved, the one that has registered first has the later writes.
+func TestCopiedDataDir_FindsAnOriginalThatHasMoved(t *testing.T) {
+	runWithFixedAddresses(t, func(t *testing.T, c *cluster) {
+		c.copyNode3()
+		c.moveDisk(2, 4)
+		c.set(4, withID("node-3"))
+		c.start(4)
+		awaitActiveAt(t, c.App(0), "node-3", 4)
+		wantRefusal(t, c.runUntilExit(3), raftAddr(4))
+		c.Kill(4)
+		wantRefusal(t, c.Start(3), "is a copy", raftAddr(4))
+		c.start(4)
+		awaitActiveAt(t, c.App(0), "node-3", 4)
+	})
+}
+
+// The copies form a quorum behind a firewall, and so register at their own addresses. Later the firewall is gone.
+func TestCopiedDataDir_MeetsItsOriginalAfterItHasRegistered(t *testing.T) {
+	runWithFixedAddresses(t, func(t *testing.T, c *cluster) {
+		c.form(3)
+		time.Sleep(5 * time.Second)
+		c.Kill(0, 1, 2)
+		for i := range 3 {
+			c.copyDisk(i, i+3)
+			c.set(i+3, withJoinAddr(httpAddr(3)+","+httpAddr(4)+","+httpAddr(5)))
+		}
+		for _, n := range c.startAll(3, 4, 5) {
+			awaitReady(t, n)
+		}
+		time.Sleep(5 * time.Second)
+		c.Kill(3, 4, 5)
+		for _, n := range c.startAll(0, 1, 2) {
+			awaitReady(t, n)
+		}
+		wantRefusal(t, c.runUntilExit(5))
+		c.Kill(2)
+		wantRefusal(t, c.Start(5), "is a copy", raftAddr(2))
+	})
 }
 
 func TestMovedNode_IsNoCopy(t *testing.T) {
