@@ -72,15 +72,13 @@ func awaitActiveAt(t *testing.T, observer *Node, id string, i int) {
 func TestCopiedDataDir_StaysRefused(t *testing.T) {
 	staging := httpAddr(3) + "," + httpAddr(4) + "," + httpAddr(5)
 	for _, tc := range []struct {
-		name         string
-		nodes        int
-		joinAddr     string
-		lacksAddress bool // as in a DataDir of 0.1.0
+		name     string
+		nodes    int
+		joinAddr string
 	}{
 		{name: "no JoinAddr", nodes: 3},
 		{name: "JoinAddr of the originals", nodes: 3, joinAddr: httpAddr(0)},
 		{name: "JoinAddr of the copies", nodes: 3, joinAddr: staging},
-		{name: "only the log has the address", nodes: 3, joinAddr: staging, lacksAddress: true},
 		{name: "one node", nodes: 1},
 	} {
 		t.Run(tc.name, func(t *testing.T) {
@@ -92,11 +90,6 @@ func TestCopiedDataDir_StaysRefused(t *testing.T) {
 				for i, to := range copies {
 					c.copyDisk(i, to)
 					c.set(to, withJoinAddr(tc.joinAddr))
-					if tc.lacksAddress {
-						if err := os.Remove(filepath.Join(c.DataDir(to), "address")); err != nil {
-							t.Fatal(err)
-						}
-					}
 				}
 				for _, n := range c.startAll(originals...) {
 					awaitReady(t, n)
@@ -171,30 +164,21 @@ func TestCopiedDataDir_CanStillMoveTheNode(t *testing.T) {
 	}
 }
 
-// The copy has taken the place of its original while that was down. The original returns once the copy is gone.
-func TestCopiedDataDir_NeverMarksANodeThatHasNotMoved(t *testing.T) {
+// An operator moves a node, and its former machine boots again. The directory there lacks the later writes.
+func TestCopiedDataDir_FormerMachineOfAMovedNodeStaysRefused(t *testing.T) {
 	runWithFixedAddresses(t, func(t *testing.T, c *cluster) {
 		c.copyNode3()
 		c.start(3)
 		awaitActiveAt(t, c.App(0), "node-3", 3)
-		for range 2 {
-			// Either process may win, depending on their incarnations.
-			if c.Start(2) == nil {
-				time.Sleep(10 * time.Second)
-			}
-			c.Kill(2)
-			if _, err := os.Stat(c.markerPath(2)); !errors.Is(err, os.ErrNotExist) {
-				t.Fatalf("Stat of the original's marker = %v, want none", err)
-			}
-		}
+		wantRefusal(t, c.runUntilExit(2), "is a copy", raftAddr(3))
 		c.Kill(3)
-		c.start(2)
-		awaitActiveAt(t, c.App(0), "node-3", 2)
+		wantRefusal(t, c.Start(2), "is a copy")
+		c.start(3)
+		awaitActiveAt(t, c.App(0), "node-3", 3)
 	})
 }
 
-// A pod gets a new address with each restart, so its original is no longer where the copy has last seen it. If both
-// have moved, the one that has registered first has the later writes.
+// A pod gets a new address with each restart, so its original is no longer where the copy has last seen it.
 func TestCopiedDataDir_FindsAnOriginalThatHasMoved(t *testing.T) {
 	runWithFixedAddresses(t, func(t *testing.T, c *cluster) {
 		c.copyNode3()
