@@ -83,7 +83,7 @@ func (m *method[V, A, R]) declare() error {
 		err = fmt.Errorf("replica: method %q of table %q: %w", m.name, t.Name(), err)
 	} else {
 		m.codecs = m.arguments.Name() + "," + m.results.Name()
-		m.clarify = m.arguments.Clarifier()
+		m.clarify = m.arguments.Clarifier(protocol.MaxValueBytes)
 	}
 	switch {
 	case t.service == nil:

@@ -35,16 +35,24 @@ func (f *format) isSet(fields map[rawKey]rawValue, key rawKey) bool {
 // Clarifier returns a function that rewrites a result of Encode, so that DecodeAll of an older type refuses exactly
 // the fields that are set. The decoded value stays the same. The function is safe for concurrent use. For most types it
 // returns its argument.
-func (t *Typed[V]) Clarifier() func(encoded []byte) []byte {
+//
+// It marks unset fields only if the result then has at most limit bytes. Otherwise an older type may refuse them too.
+func (t *Typed[V]) Clarifier(limit int) func(encoded []byte) []byte {
 	c := clarifier{zeros: make(map[reflect.Type][]byte)}
 	if t.format == cborFormat {
 		c.inspect(t.shape, make(map[*shape]bool))
+	}
+	if limit == 0 {
+		c.zeros = nil
 	}
 	if !c.hasPointers && len(c.zeros) == 0 {
 		return func(encoded []byte) []byte { return encoded }
 	}
 	return func(encoded []byte) []byte {
 		clarified, _ := c.appendItem(make([]byte, 0, len(encoded)), t.shape, encoded)
+		if len(clarified) > limit && len(c.zeros) > 0 {
+			clarified, _ = new(clarifier).appendItem(clarified[:0], t.shape, encoded)
+		}
 		return clarified
 	}
 }

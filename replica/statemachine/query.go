@@ -76,7 +76,8 @@ func DialQuery[Q, A, C, R any](p *Proposer[C, R], name string) (*Query[Q, A], er
 	}
 	method := protocol.Method{Name: name, Codecs: questions.Name() + "," + answers.Name()}
 	return &Query[Q, A]{
-		raw: p.raw, method: method, questions: questions, answers: answers, clarify: questions.Clarifier(),
+		raw: p.raw, method: method, questions: questions, answers: answers,
+		clarify: questions.Clarifier(protocol.MaxValueBytes),
 	}, nil
 }
 

@@ -123,7 +123,7 @@ func (p *Proposer[C, R]) configure(name string, list []Option) (options, error) 
 		if p.commands, err = codec.For[C](o.codec); err != nil {
 			return fmt.Errorf("the commands: %w", err)
 		}
-		p.clarify = p.commands.Clarifier()
+		p.clarify = p.commands.Clarifier(0) // The log keeps each command, so it gets only the necessary marks.
 		if p.results, err = codec.For[R](nil); err != nil {
 			return fmt.Errorf("the results: %w", err)
 		}

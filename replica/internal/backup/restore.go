@@ -64,8 +64,11 @@ func (m *Manager) begin(ctx context.Context, chunk *tablebackup.Chunk) error {
 			continue
 		}
 		if existing != nil {
-			renameErr := table.Format.CheckRenames(existing.Format, nil)
-			if err := cmp.Or(table.Format.CheckFirstReader(existing.Format), renameErr); err != nil {
+			err := table.Format.CheckFirstReader(existing.Format)
+			if areTables { // A machine stops at a command with an unknown field, and so misreads nothing.
+				err = cmp.Or(err, table.Format.CheckRenames(existing.Format, nil))
+			}
+			if err != nil {
 				return fmt.Errorf("%w: %q in the backup: %w; or restore it under another name",
 					tableerr.ErrInvalid, table.Name, err)
 			}
