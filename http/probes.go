@@ -23,7 +23,10 @@ type Requirement struct {
 // refusedKey marks the context of a probe whose connection does not meet its Requirement.
 type refusedKey struct{}
 
-var errOtherHost = codeForbidden.errorf("this node has no credentials, so it serves only its own host: create a " +
+// OtherHostRefusal begins the response to a client that Access.OwnHostOnly keeps out.
+const OtherHostRefusal = "this node has no credentials, so it serves only its own host"
+
+var errOtherHost = codeForbidden.errorf(OtherHostRefusal + ": create a " +
 	"secret with `clusterkit keys generate`, and give it to every node as CLUSTER_SECRET (Security.Secret); " +
 	"a mounted handler is then open unless you wrap it in Authenticate; " +
 	"INSECURE=true also lets other hosts in, but allows them every operation")

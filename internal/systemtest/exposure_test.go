@@ -125,6 +125,24 @@ func TestExposure_NodeWithoutCredentialsServesOnlyItsOwnHost(t *testing.T) {
 	}
 }
 
+func TestExposure_NodeOnAnotherHostLearnsWhyItCannotJoin(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		l := newLAN(t, clusterkit.Security{})
+		startTestNode(t, l.newNode())
+		l.options.NodeID, l.options.JoinAddr, l.options.DataDir = "node-2", "10.0.0.1:8080", t.TempDir()
+		l.options.Network, l.options.HTTPAddr = l.network.Host("10.0.0.2"), ":8080"
+		joiner := l.newNode()
+		if err := joiner.Start(); err != nil {
+			t.Fatal(err)
+		}
+		ctx, cancel := context.WithTimeout(t.Context(), time.Second)
+		defer cancel()
+		if err := joiner.WaitReady(ctx); err == nil || !strings.Contains(err.Error(), "RaftAddr is on loopback") {
+			t.Errorf("got %v, want the advice to set RaftAddr", err)
+		}
+	})
+}
+
 func TestExposure_InsecureServesOtherHosts(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		l := newLAN(t, clusterkit.Security{Insecure: true})

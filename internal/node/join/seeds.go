@@ -246,6 +246,9 @@ func (j *Joiner) fetchJoinInfo(ctx context.Context, addr string) (info ckhttp.Jo
 		return info, err
 	case resp.StatusCode == http.StatusServiceUnavailable:
 		return info, errSeedUnavailable
+	case bytes.Contains(body, []byte(ckhttp.OtherHostRefusal)):
+		return info, errors.New("that node has no credentials and its RaftAddr is on loopback, so it serves only its " +
+			"own host: give every node a RaftAddr that the others can reach, and the same Security.Secret")
 	case resp.StatusCode == http.StatusForbidden, bytes.Contains(body, []byte(certs.HTTPSRequired)):
 		return info, j.distrustError(addr, fmt.Errorf("GET /join-info returned %d", resp.StatusCode))
 	case resp.StatusCode != http.StatusOK:
