@@ -219,6 +219,7 @@ func (u *upgrade) raiseWithoutFirstNode(ctx context.Context) error {
 // refuses the node each time, whether or not it has a JoinAddr.
 func (u *upgrade) refuseOldBuildOnFirstNode(ctx context.Context) error {
 	n := u.Nodes()[0]
+	n.Setenv("BOOTSTRAP", "") // It excludes JOIN_ADDR.
 	for _, joinAddr := range []string{u.Nodes()[1].Addr(cluster.HTTP), "", ""} {
 		n.Setenv("JOIN_ADDR", joinAddr)
 		if err := u.wantRefusal(ctx, n); err != nil {
