@@ -59,8 +59,7 @@ type method[V, A, R any] struct {
 	f         func(*V, *KeyState, A) (R, error)
 	arguments *codec.Typed[A]
 	results   *codec.Typed[R]
-	// clarify is the result of arguments.Clarifier.
-	clarify func([]byte) []byte
+	clarifier *codec.Clarifier
 	// codecs is the value of protocol.Method.Codecs.
 	codecs string
 	// err is the error of the declaration.
@@ -83,7 +82,7 @@ func (m *method[V, A, R]) declare() error {
 		err = fmt.Errorf("replica: method %q of table %q: %w", m.name, t.Name(), err)
 	} else {
 		m.codecs = m.arguments.Name() + "," + m.results.Name()
-		m.clarify = m.arguments.Clarifier(protocol.MaxValueBytes)
+		m.clarifier = m.arguments.Clarifier(protocol.MaxValueBytes)
 	}
 	switch {
 	case t.service == nil:
@@ -140,7 +139,7 @@ func (m *method[V, A, R]) call(ctx context.Context, key string, argument A, opti
 	}
 	named := protocol.Method{Name: m.name, Codecs: m.codecs}
 	collected := collectWriteOptions(options)
-	collected.Codec, collected.Clarify = m.arguments, m.clarify
+	collected.Codec, collected.Clarifier = m.arguments, m.clarifier
 	if err := m.table.raw.Call(ctx, key, named, collected, encode, decode); err != nil {
 		return zero, err
 	}

@@ -32,38 +32,42 @@ func (f *format) isSet(fields map[rawKey]rawValue, key rawKey) bool {
 	return !f.isUnset(fields[key])
 }
 
-// Clarifier returns a function that rewrites a result of Encode, so that DecodeAll of an older type refuses exactly
-// the fields that are set. The decoded value stays the same. The function is safe for concurrent use. For most types it
-// returns its argument.
-//
-// It marks unset fields only if the result then has at most limit bytes. Otherwise an older type may refuse them too.
-func (t *Typed[V]) Clarifier(limit int) func(encoded []byte) []byte {
-	c := clarifier{zeros: make(map[reflect.Type][]byte)}
+// A Clarifier rewrites a result of Encode, so that DecodeAll of an older type refuses exactly the fields that are set.
+// The decoded value stays the same. It is safe for concurrent use.
+type Clarifier struct {
+	shape       *shape
+	limit       int
+	hasPointers bool
+	// zeros has the encoding of the zero value of each field's type, unless that looks unset.
+	zeros map[reflect.Type][]byte
+}
+
+// Clarifier returns the Clarifier for V. It marks unset fields only if the result then has at most limit bytes.
+// Otherwise an older type may refuse them too.
+func (t *Typed[V]) Clarifier(limit int) *Clarifier {
+	c := &Clarifier{shape: t.shape, limit: limit, zeros: make(map[reflect.Type][]byte)}
 	if t.format == cborFormat {
 		c.inspect(t.shape, make(map[*shape]bool))
 	}
 	if limit == 0 {
 		c.zeros = nil
 	}
-	if !c.hasPointers && len(c.zeros) == 0 {
-		return func(encoded []byte) []byte { return encoded }
-	}
-	return func(encoded []byte) []byte {
-		clarified, _ := c.appendItem(make([]byte, 0, len(encoded)), t.shape, encoded)
-		if len(clarified) > limit && len(c.zeros) > 0 {
-			clarified, _ = new(clarifier).appendItem(clarified[:0], t.shape, encoded)
-		}
-		return clarified
-	}
+	return c
 }
 
-type clarifier struct {
-	hasPointers bool
-	// zeros has the encoding of the zero value of each field's type, unless that looks unset.
-	zeros map[reflect.Type][]byte
+// Clarify returns encoded with its marks. For most types, and for a nil Clarifier, it returns its argument.
+func (c *Clarifier) Clarify(encoded []byte) []byte {
+	if c == nil || (!c.hasPointers && len(c.zeros) == 0) {
+		return encoded
+	}
+	clarified, _ := c.appendItem(make([]byte, 0, len(encoded)), c.shape, encoded)
+	if len(clarified) > c.limit && len(c.zeros) > 0 {
+		clarified, _ = new(Clarifier).appendItem(clarified[:0], c.shape, encoded)
+	}
+	return clarified
 }
 
-func (c *clarifier) inspect(s *shape, seen map[*shape]bool) {
+func (c *Clarifier) inspect(s *shape, seen map[*shape]bool) {
 	if s == nil || seen[s] {
 		return
 	}
@@ -86,7 +90,7 @@ func isNullable(t reflect.Type) bool {
 }
 
 // appendItem appends the clarified first item of well-formed CBOR to b, and returns what follows that item.
-func (c *clarifier) appendItem(b []byte, s *shape, data []byte) (_, rest []byte) {
+func (c *Clarifier) appendItem(b []byte, s *shape, data []byte) (_, rest []byte) {
 	major, length, rest := readHead(data)
 	switch {
 	case s.custom: // Its unmarshaler may treat a missing field differently.
@@ -109,7 +113,7 @@ func (c *clarifier) appendItem(b []byte, s *shape, data []byte) (_, rest []byte)
 }
 
 // appendFields is appendItem for the given number of fields of a struct.
-func (c *clarifier) appendFields(b []byte, s *shape, count uint64, data []byte) (_, rest []byte) {
+func (c *Clarifier) appendFields(b []byte, s *shape, count uint64, data []byte) (_, rest []byte) {
 	start, written := len(b), count
 	for range count {
 		key, value := cutItem(data)
@@ -129,7 +133,7 @@ func (c *clarifier) appendFields(b []byte, s *shape, count uint64, data []byte) 
 }
 
 // markFor returns the value of the mark for a field of type t with the encoded item, or "" if it needs none.
-func (c *clarifier) markFor(t reflect.Type, item []byte) string {
+func (c *Clarifier) markFor(t reflect.Type, item []byte) string {
 	switch {
 	case bytes.Equal(item, c.zeros[t]):
 		return markUnset

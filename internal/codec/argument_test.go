@@ -27,7 +27,7 @@ func TestClarifier_ChangesNoValueOfItsOwnType(t *testing.T) {
 	}
 	typed := must(For[call](nil))
 	want := call{Options: &Options{}, Seen: lazySet{map[string]bool{}}, Limit: new(0)}
-	got, err := typed.DecodeAll(typed.Clarifier(1 << 20)(must(typed.Encode(want))))
+	got, err := typed.DecodeAll(typed.Clarifier(1 << 20).Clarify(must(typed.Encode(want))))
 	if err != nil || !reflect.DeepEqual(got, want) {
 		t.Errorf("got %+v, %v; want %+v", got, err, want)
 	}
@@ -56,7 +56,7 @@ func TestClarifier_LetsAnOlderTypeRefuseExactlyTheSetFields(t *testing.T) {
 		Tags   []string
 	}
 	newer, older := must(For[call](nil)), must(For[oldCall](nil))
-	clarify := newer.Clarifier(1 << 20)
+	clarify := newer.Clarifier(1 << 20).Clarify
 	for _, tc := range []struct {
 		call call
 		want error
@@ -92,7 +92,7 @@ func TestClarifier_DropsOnlyTheMarksOfUnsetFieldsAtItsLimit(t *testing.T) {
 	newer, older := must(For[call](nil)), must(For[oldCall](nil))
 	encoded := must(newer.Encode(call{Points: make([]point, 1000), Limit: new(0)}))
 	limit := len(encoded) + 100
-	sent := newer.Clarifier(limit)(encoded)
+	sent := newer.Clarifier(limit).Clarify(encoded)
 	if _, err := older.DecodeAll(sent); len(sent) > limit || !errors.Is(err, ErrTypeMismatch) {
 		t.Errorf("got %d bytes and %v, want at most %d and ErrTypeMismatch", len(sent), err, limit)
 	}

@@ -26,8 +26,7 @@ type Query[Q, A any] struct {
 	method    protocol.Method
 	questions *codec.Typed[Q]
 	answers   *codec.Typed[A]
-	// clarify is the result of questions.Clarifier.
-	clarify func([]byte) []byte
+	clarifier *codec.Clarifier
 	// node is nil in a client.
 	node attach.Node
 }
@@ -77,7 +76,7 @@ func DialQuery[Q, A, C, R any](p *Proposer[C, R], name string) (*Query[Q, A], er
 	method := protocol.Method{Name: name, Codecs: questions.Name() + "," + answers.Name()}
 	return &Query[Q, A]{
 		raw: p.raw, method: method, questions: questions, answers: answers,
-		clarify: questions.Clarifier(protocol.MaxValueBytes),
+		clarifier: questions.Clarifier(protocol.MaxValueBytes),
 	}, nil
 }
 
@@ -142,7 +141,7 @@ func (q *Query[Q, A]) encode(question Q) (method protocol.Method, err error) {
 	if method.Argument, err = q.questions.Encode(question); err != nil {
 		return method, fmt.Errorf("statemachine: encode the question of query %q: %w", method.Name, err)
 	}
-	method.Argument = q.clarify(method.Argument)
+	method.Argument = q.clarifier.Clarify(method.Argument)
 	return method, nil
 }
 

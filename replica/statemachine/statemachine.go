@@ -37,11 +37,10 @@ const ErrStopped = tableerr.ErrMachineStopped
 // Proposer sends commands to a state machine. Create it with [Dial]; a [Set] has one too. Its methods may be called
 // concurrently.
 type Proposer[C, R any] struct {
-	raw      *rawtable.Table
-	commands *codec.Typed[C]
-	results  *codec.Typed[R]
-	// clarify is the result of commands.Clarifier.
-	clarify func([]byte) []byte
+	raw       *rawtable.Table
+	commands  *codec.Typed[C]
+	results   *codec.Typed[R]
+	clarifier *codec.Clarifier
 }
 
 // Set is a state machine in all partitions. Create it with [New]. Its methods may be called concurrently.
@@ -123,7 +122,7 @@ func (p *Proposer[C, R]) configure(name string, list []Option) (options, error) 
 		if p.commands, err = codec.For[C](o.codec); err != nil {
 			return fmt.Errorf("the commands: %w", err)
 		}
-		p.clarify = p.commands.Clarifier(0) // The log keeps each command, so it gets only the necessary marks.
+		p.clarifier = p.commands.Clarifier(0) // The log keeps each command, so it gets only the necessary marks.
 		if p.results, err = codec.For[R](nil); err != nil {
 			return fmt.Errorf("the results: %w", err)
 		}
@@ -164,7 +163,7 @@ func Dial[C, R any](c *client.Client, name string, options ...Option) (*Proposer
 //   - ErrAlreadyApplied means that it has taken effect, and that its result is gone or cannot be encoded.
 //   - ErrTypeMismatch and ErrUnknownTable mean that the primary runs a build without this command or this machine.
 func (p *Proposer[C, R]) Propose(ctx context.Context, key string, command C, options ...ProposeOption) (R, error) {
-	o := rawtable.WriteOptions{Codec: p.commands, Clarify: p.clarify}
+	o := rawtable.WriteOptions{Codec: p.commands, Clarifier: p.clarifier}
 	if len(options) > 0 {
 		o = collectProposeOptions(o, options)
 	}

@@ -10,6 +10,7 @@ import (
 
 	"github.com/cespare/xxhash/v2"
 
+	"github.com/skshohagmiah/clusterkit/internal/codec"
 	"github.com/skshohagmiah/clusterkit/replica/internal/protocol"
 	"github.com/skshohagmiah/clusterkit/replica/internal/tableerr"
 )
@@ -22,8 +23,8 @@ type WriteOptions struct {
 	RequestHash uint64
 	// Codec hashes the value of a Set, or the argument of a method. Such a call needs it for an idempotency key.
 	Codec interface{ Digest(encoded []byte) uint64 }
-	// Clarify, if set, rewrites a command or a method's argument after Codec has hashed it; see codec.Typed.Clarifier.
-	Clarify func(encoded []byte) []byte
+	// Clarifier, if set, rewrites a command or a method's argument after Codec has hashed it.
+	Clarifier *codec.Clarifier
 	// FreesSpace is as in protocol.LogChange.
 	FreesSpace bool
 	// Err is the error of an invalid setting.

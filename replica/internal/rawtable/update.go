@@ -119,9 +119,7 @@ func (t *Table) Call(
 		return err
 	}
 	call := t.router.NewCall(ctx, o.idempotencyKey, o.roundFingerprint("method "+method.Name, method.Argument))
-	if o.Clarify != nil {
-		method.Argument = o.Clarify(method.Argument)
-	}
+	method.Argument = o.Clarifier.Clarify(method.Argument)
 	response, err := t.Send(ctx, key, &protocol.Request{
 		Op:     protocol.OpMethod,
 		Keys:   []protocol.Key{t.Key(key)},
@@ -158,9 +156,7 @@ func (t *Table) Propose(
 		return err
 	}
 	call := t.router.NewCall(ctx, o.idempotencyKey, o.fingerprint("command", command))
-	if o.Clarify != nil {
-		command = o.Clarify(command)
-	}
+	command = o.Clarifier.Clarify(command)
 	response, err := t.Send(ctx, key, &protocol.Request{Op: protocol.OpWrite, Write: protocol.Write{
 		Scope: t.Key(key),
 		Calls: []protocol.Call{call},
