@@ -64,7 +64,7 @@ func hungDisk(t *trial) {
 
 func failRaftSync(t *trial) {
 	f := fault.Syscalls("sync-error", []string{"fdatasync:error=EIO"}, "raft.db")
-	failDisk(t, t.leader(), f, "raft.db", "input/output error", "wipe")
+	failDisk(t, t.leader(), f, "raft.db", "input/output error", "move the whole DataDir aside")
 }
 
 func failRaftWrite(t *trial) {
