@@ -301,6 +301,34 @@ func TestRollout_ATransactionReadsItsWrittenKeysTogether(t *testing.T) {
 	})
 }
 
+// A pointer to false is stored like a bool that nobody has set, so only the catalog can tell them apart.
+func TestRollout_AChangedListElementLosesNoPointerToZero(t *testing.T) {
+	type oldItem struct{ Price int }
+	type oldCart struct{ Items []oldItem }
+	type item struct {
+		Price     int
+		IsTaxable *bool
+	}
+	type cart struct{ Items []item }
+	for _, codec := range []Codec{CBOR, JSON} {
+		options := Options{Codec: codec}
+		declare := func(node *clusterkit.ClusterKit) *Table[cart] { return New[cart](node, "carts", options) }
+		runLab(t, 1, true, declare, func(l *lab[*Table[cart]]) {
+			t, ctx, newer := l.T, l.T.Context(), l.Running()[1].App
+			older, err := Dial[oldCart](l.NewClient(), "carts", options)
+			must(t, err)
+			must(t, newer.Set(ctx, "set", cart{[]item{{1, new(false)}}}))
+			must(t, newer.Set(ctx, "unset", cart{[]item{{1, nil}}}))
+			changed := oldCart{[]oldItem{{2}}}
+			wantError(t, older.Set(ctx, "set", changed), ErrTypeMismatch)
+			must(t, older.Set(ctx, "unset", changed))
+			if got, err := newer.Get(ctx, "set"); err != nil || got.Items[0].IsTaxable == nil {
+				t.Errorf("%s: got %+v, %v; want the pointer", codec.Name(), got, err)
+			}
+		})
+	}
+}
+
 func TestRestore_RefusesARenamedField(t *testing.T) {
 	backup := &exportedTables{}
 	runRollout(t, func(l *rolloutLab) {

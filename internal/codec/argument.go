@@ -93,7 +93,7 @@ func isNullable(t reflect.Type) bool {
 func (c *Clarifier) appendItem(b []byte, s *shape, data []byte) (_, rest []byte) {
 	major, length, rest := readHead(data)
 	switch {
-	case s.custom: // Its unmarshaler may treat a missing field differently.
+	case s.custom: // Its unmarshaler may refuse a mark.
 	case major == cborMap && s.kind == kindStruct:
 		return c.appendFields(b, s, length, rest)
 	case (major == cborMap && s.kind == kindMap) || (major == cborList && s.kind == kindList):

@@ -91,6 +91,8 @@ type format struct {
 	empty      []string    // encodings of the values that omitempty omits
 	// acceptsUnset makes compare ignore an unknown field for which isUnset is true.
 	acceptsUnset bool
+	// zeroIsSet leaves null as the only value for which isUnset is true.
+	zeroIsSet bool
 	// dropsUnplaced makes merge drop an unknown field whose position is gone, instead of failing.
 	dropsUnplaced bool
 }

@@ -100,6 +100,9 @@ func (f *format) compareEntries(s *shape, stored, known map[rawKey]rawValue) (un
 // isUnset reports whether a value is null, false, zero or an empty string. An empty list or map is not, because it may
 // be what a pointer has selected.
 func (f *format) isUnset(value []byte) bool {
+	if f.zeroIsSet {
+		return string(value) == cborNull || string(value) == "null"
+	}
 	return slices.Contains(f.empty, string(value)) && f.splitMap(value) == nil && f.splitList(value) == nil
 }
 

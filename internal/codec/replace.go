@@ -10,6 +10,8 @@ import (
 	"google.golang.org/protobuf/encoding/protowire"
 	"google.golang.org/protobuf/proto"
 	"google.golang.org/protobuf/reflect/protoreflect"
+
+	"github.com/skshohagmiah/clusterkit/internal/topology"
 )
 
 // Members describes the fields that the members of a cluster declare for a table.
@@ -18,6 +20,14 @@ type Members struct {
 	Retired []string `json:"retired,omitempty"`
 	// IsExact is false if the cluster's version does not record which fields are retired.
 	IsExact bool `json:"is_exact,omitempty"`
+	// HasPointers is the result of [HasPointers] for the fields that the writer lacks. The writer sets it.
+	HasPointers bool `json:"-"`
+}
+
+// HasPointers reports whether any of the given fields of a table is a pointer inside a list or a map. A stored 0, false
+// or "" may then be set, so Replace must not drop it with a changed element.
+func HasPointers(record topology.TableFormat, fields []string) bool {
+	return slices.ContainsFunc(fields, func(path string) bool { return record.Kinds[path+pointerSuffix] != "" })
 }
 
 // Replace returns encoded, a result of Encode, with the fields of stored that V lacks and that are not retired.
@@ -46,6 +56,7 @@ func (t *Typed[V]) replace(stored, encoded []byte, members Members) (merged []by
 	case t.shape != nil:
 		lenient := *t.format
 		lenient.acceptsUnset, lenient.dropsUnplaced = true, !members.IsExact
+		lenient.zeroIsSet = members.HasPointers
 		merged, err = lenient.merge(t.shape, t.format.prune(t.shape, stored, members.Retired), known, encoded)
 	default:
 		if known, err = t.codec.Marshal(&old); err == nil {

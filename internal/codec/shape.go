@@ -261,6 +261,9 @@ const (
 	// The mark is an entry of its own, which keeps the schema compatible with one that lacks it.
 	customSuffix = topology.CustomEncodingSuffix
 	customMark   = "custom"
+	// pointerSuffix marks, in the same way, a field inside a list or a map that is a pointer or an interface.
+	pointerSuffix = "[pointer]"
+	pointerMark   = "pointer"
 	// A schema has every position down to fullSchemaDepth. Below that, it describes the contents of each type only at
 	// its first maxDeepUses positions, because types that refer to each other have exponentially many.
 	// Decode checks all positions.
@@ -283,6 +286,9 @@ func (sc *schema) addShape(root *shape) {
 		sc.Kinds[p.path] = p.kind()
 		if s.custom {
 			sc.Kinds[p.path+customSuffix] = customMark
+		}
+		if isNullable(p.field.typ) && strings.Contains(p.path, "[]") {
+			sc.Kinds[p.path+pointerSuffix] = pointerMark
 		}
 		if slices.Contains(p.outer, s) {
 			continue

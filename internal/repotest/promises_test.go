@@ -23,6 +23,7 @@ var guarantees = map[string][]string{
 	"A planned move loses no write":             {"TestPlannedMovesLoseNothing", "TestMove_SurvivesNodeKill"},
 	"A write keeps the fields that its build lacks": {
 		"TestRollout_AWriteKeepsTheFieldsThatAMemberDeclares", "TestRollout_AMergeLosesNoConcurrentUpdate",
+		"TestRollout_AChangedListElementLosesNoPointerToZero",
 	},
 	"A node that is cut off cancels its handlers": {"TestCutOff_WorkEndsBeforeItsSuccessorCanStart"},
 	"A rolling restart fails no write": {

@@ -108,9 +108,9 @@ func (t *Table) adoptDescribed(response *protocol.Response, version uint64) (*wr
 }
 
 func (t *Table) adoptPlan(d Description, version uint64) *writePlan {
-	plan := &writePlan{
-		version: version, members: d.Members, merges: d.FieldsNotIn(t.values.Format(), d.Retired) != nil,
-	}
+	missing := d.FieldsNotIn(t.values.Format(), d.Retired)
+	d.HasPointers = codec.HasPointers(d.TableFormat, missing)
+	plan := &writePlan{version: version, members: d.Members, merges: missing != nil}
 	t.lastPlan.Store(plan)
 	return plan
 }
