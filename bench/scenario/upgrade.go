@@ -329,7 +329,8 @@ func (u *upgrade) wantRefusal(ctx context.Context, n *cluster.Node) error {
 	}
 	output := strings.TrimSpace(strings.TrimPrefix(n.Output(), earlierOutput))
 	lastLine := output[strings.LastIndexByte(output, '\n')+1:]
-	if !strings.Contains(lastLine, fmt.Sprintf(refusalFormat, u.oldVersion)) || strings.Contains(output, "aside") {
+	givesUpData := strings.Contains(output, "wipe") || strings.Contains(output, "aside")
+	if !strings.Contains(lastLine, fmt.Sprintf(refusalFormat, u.oldVersion)) || givesUpData {
 		return fmt.Errorf("%s exited without a clear refusal:\n%s", n.ID, output)
 	}
 	u.Logf("%s exited: %s", n.ID, lastLine)
