@@ -1,8 +1,14 @@
 package matrix
 
 import (
+	"errors"
+	"os"
 	"slices"
+	"strings"
+	"testing/synctest"
 	"time"
+
+	"github.com/skshohagmiah/clusterkit"
 )
 
 const (
@@ -22,6 +28,7 @@ var absences = []event{
 	{name: "days-older-disk", shortSize: 3, needs: []requirement{severalNodes}, play: absent(twoDays, olderDisk)},
 	{name: "minute-another-fails", shortSize: 3, needs: []requirement{spareVote}, play: anotherFails(aMinute)},
 	{name: "days-another-fails", shortSize: 3, needs: []requirement{spareVote}, play: anotherFails(twoDays)},
+	{name: "copied-disk", shortSize: 3, play: copiedDisk},
 	{name: "two-machines", shortSize: 2, needs: []requirement{twoNodes}, play: twoMachines},
 }
 
@@ -70,6 +77,32 @@ func anotherFails(duration time.Duration) func(*world) {
 		w.start(nodes[1])
 	}
 }
+
+// copiedDisk starts a copy of a running node's disk on another host, and again while the original is down.
+func copiedDisk(w *world) {
+	original, host := w.anyNode(), w.newNodes(1)[0]
+	w.begin("copy the disk of %s", nodeID(original))
+	synctest.Wait() // No goroutine writes a file until virtual time advances.
+	w.must("copy the files", copySparse(w.cluster.DataDir(host), w.cluster.DataDir(original)))
+	expectRefusal := func() {
+		w.begin("start the copy")
+		w.startingCopy = &diskCopy{original: original, host: host}
+		err := w.cluster.Start(host)
+		w.startingCopy = nil
+		w.cluster.Kill(host)
+		w.expect(errors.Is(err, clusterkit.ErrRefused) && strings.Contains(err.Error(), "is a copy"),
+			"the copy is refused; Start has returned %v", err)
+	}
+	expectRefusal()
+	w.expectService()
+	w.kill(original)
+	expectRefusal()
+	w.start(original)
+	w.must("delete the copy", os.RemoveAll(w.cluster.DataDir(host)))
+}
+
+// diskCopy is a host that has the DataDir and the NodeID of another node.
+type diskCopy struct{ original, host int }
 
 // twoMachines follows the recipe of that name in docs/operations.md. One data node is down for a minute, and then the
 // other loses its disk. The first one returns with the only copy of the older writes.

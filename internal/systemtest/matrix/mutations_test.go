@@ -215,6 +215,11 @@ var mutations = []mutation{
 		test:   "internal/systemtest.TestRideThrough_SuccessorsWaitButRequestsDoNot", symptom: "lock has begun on",
 	},
 	{
+		defect: "a copy forgets that it has met its original",
+		edits:  []edit{{"internal/node/join/original.go", "j.identity.MarkRefused(reason)", "nil"}},
+		cell:   "tables/copied-disk/3-nodes", symptom: "the copy is refused",
+	},
+	{
 		defect: "a handler rides through although its node reaches no majority",
 		edits:  []edit{{"raftstore/leadership/inquiry.go", "2*fresh > t.voters", "fresh > 0"}},
 		cell:   "routes/hang-leader/3-nodes", symptom: "after it has lost its majority",

@@ -74,6 +74,8 @@ type world struct {
 	addresses sync.Map
 	// beforeStart, if set, gets each node that is about to start.
 	beforeStart func(*clusterkit.ClusterKit)
+	// startingCopy is set while the node that starts is a copy.
+	startingCopy *diskCopy
 	// monitor is nil unless the test is about alerts.
 	monitor *monitor
 	// database is the source of the cache.
@@ -108,6 +110,9 @@ func newWorld(t *testing.T, f feature, size int, seed uint64, minLease time.Dura
 
 func (w *world) declare(node *clusterkit.ClusterKit) app {
 	i := nodeNumber(node.GetMyNodeID())
+	if w.startingCopy != nil {
+		i = w.startingCopy.host
+	}
 	isKilled := new(atomic.Bool)
 	w.killed.Store(i, isKilled)
 	defer w.addresses.Store(node, fmt.Sprintf("%s@%v", nodeID(i), w.now()))
@@ -124,6 +129,9 @@ func (w *world) declare(node *clusterkit.ClusterKit) app {
 }
 
 func (w *world) configure(i int, options *clusterkit.Options) {
+	if w.startingCopy != nil {
+		options.NodeID = nodeID(w.startingCopy.original)
+	}
 	options.Storage = w.feature.storage
 	options.StoreUsesWrite = w.feature.hasHooks
 	options.Failover.MinLease = w.minLease
