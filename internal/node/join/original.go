@@ -70,7 +70,8 @@ func (m *RecordMaintainer) callOriginal(ctx context.Context, addr string, timeou
 	return m.refusePermanently(fmt.Sprintf("DataDir %s is a copy, because node %s runs at %s with the same identity. "+
 		"To copy a cluster, restore its backup into a new one. To move that node here without losing its later "+
 		"writes, stop it, move this directory aside, and copy its DataDir again. If that node is lost, or is itself "+
-		"the stale copy, move its DataDir aside instead; to start this one",
+		"the stale copy, stop it and move its DataDir aside instead. The leader may then call this one older; start "+
+		"it again until that ends. To start this one",
 		m.config.DataDir, m.Self.ID, addr))
 }
 
