@@ -13,21 +13,37 @@ import (
 // set, but looks like an unset number. A struct or an array with only zeros is unset, but looks like a pointer to one.
 // Only the sender knows the type, so it adds an entry to the struct that marks such a field as set or as unset.
 
-// cborNull is the encoding of nil.
-const cborNull = "\xf6"
+// A mark says whether a field is set.
+type mark uint8
 
-// The values of a mark are null and false, so a reader that knows no marks ignores it like an unset field.
-const markSet, markUnset = cborNull, "\xf4"
+const (
+	noMark mark = iota
+	markSet
+	markUnset
+)
 
-// markOf returns the key of the entry that marks a field. It is text, which the field's encoded key need not be.
-func markOf(key rawKey) rawKey {
-	return rawKey(must(CBOR.Marshal("\x00" + hex.EncodeToString([]byte(key)))))
+// markValue encodes markSet as null and markUnset as false. A reader that knows no marks ignores both like an unset
+// field.
+func (f *format) markValue(m mark) string {
+	if f.codec == JSON {
+		return [...]string{markSet: "null", markUnset: "false"}[m]
+	}
+	return [...]string{markSet: "\xf6", markUnset: "\xf4"}[m]
+}
+
+// markKey returns the key of the entry that marks a field. It is text, which the field's encoded key need not be.
+func (f *format) markKey(key rawKey) rawKey {
+	name := "\x00" + hex.EncodeToString([]byte(key))
+	if f.codec == JSON {
+		return rawKey(name)
+	}
+	return cborFormat.fieldKey(name, "")
 }
 
 // isSet reports whether the program that has encoded a struct has set one of its fields.
 func (f *format) isSet(fields map[rawKey]rawValue, key rawKey) bool {
-	if mark, ok := fields[markOf(key)]; ok {
-		return string(mark) == markSet
+	if value, ok := fields[f.markKey(key)]; ok {
+		return string(value) == f.markValue(markSet)
 	}
 	return !f.isUnset(fields[key])
 }
@@ -35,34 +51,39 @@ func (f *format) isSet(fields map[rawKey]rawValue, key rawKey) bool {
 // A Clarifier rewrites a result of Encode, so that DecodeAll of an older type refuses exactly the fields that are set.
 // The decoded value stays the same. It is safe for concurrent use.
 type Clarifier struct {
-	shape       *shape
-	limit       int
-	hasPointers bool
-	// zeros has the encoding of the zero value of each field's type, unless that looks unset.
+	format *format
+	shape  *shape
+	limit  int
+	// zeros has the encoding of the zero value of each field's type.
 	zeros map[reflect.Type][]byte
+	// marksSet and marksUnset say which marks the type can need.
+	marksSet, marksUnset bool
 }
 
 // Clarifier returns the Clarifier for V. It marks unset fields only if the result then has at most limit bytes.
 // Otherwise an older type may refuse them too.
 func (t *Typed[V]) Clarifier(limit int) *Clarifier {
-	c := &Clarifier{shape: t.shape, limit: limit, zeros: make(map[reflect.Type][]byte)}
-	if t.format == cborFormat {
+	c := &Clarifier{format: t.format, shape: t.shape, limit: limit, zeros: make(map[reflect.Type][]byte)}
+	if t.format == cborFormat || t.format == jsonFormat {
 		c.inspect(t.shape, make(map[*shape]bool))
-	}
-	if limit == 0 {
-		c.zeros = nil
 	}
 	return c
 }
 
 // Clarify returns encoded with its marks. For most types, and for a nil Clarifier, it returns its argument.
-func (c *Clarifier) Clarify(encoded []byte) []byte {
-	if c == nil || (!c.hasPointers && len(c.zeros) == 0) {
+func (c *Clarifier) Clarify(encoded []byte) (clarified []byte) {
+	switch {
+	case c == nil || (!c.marksSet && !c.marksUnset):
 		return encoded
+	case c.format == jsonFormat:
+		clarified = c.clarifyJSON(c.shape, encoded)
+	default:
+		clarified, _ = c.appendItem(make([]byte, 0, len(encoded)), c.shape, encoded)
 	}
-	clarified, _ := c.appendItem(make([]byte, 0, len(encoded)), c.shape, encoded)
-	if len(clarified) > c.limit && len(c.zeros) > 0 {
-		clarified, _ = new(Clarifier).appendItem(clarified[:0], c.shape, encoded)
+	if len(clarified) > c.limit && c.marksUnset {
+		onlySet := *c
+		onlySet.marksUnset = false
+		return onlySet.Clarify(encoded)
 	}
 	return clarified
 }
@@ -75,18 +96,39 @@ func (c *Clarifier) inspect(s *shape, seen map[*shape]bool) {
 	c.inspect(s.elem, seen)
 	for _, f := range s.fields {
 		c.inspect(f.shape, seen)
-		c.hasPointers = c.hasPointers || isNullable(f.typ)
+		c.marksSet = c.marksSet || f.isOptional()
 		_ = guard.Call(func() error { // A marshaler may panic for the zero value, which is then never sent.
-			if zero := cborFormat.zero(f); zero != nil && !cborFormat.isUnset(zero) {
-				c.zeros[f.typ] = zero
-			}
+			zero := c.format.zero(field{typ: f.typ})
+			c.zeros[f.typ] = zero
+			c.marksUnset = c.marksUnset || (zero != nil && !c.format.isUnset(zero))
 			return nil
 		})
 	}
 }
 
-func isNullable(t reflect.Type) bool {
-	return t != nil && (t.Kind() == reflect.Pointer || t.Kind() == reflect.Interface)
+// clarifyJSON returns a well-formed JSON value with its marks.
+func (c *Clarifier) clarifyJSON(s *shape, data []byte) []byte {
+	switch {
+	case s == nil || s.custom: // Its unmarshaler may refuse a mark.
+	case data[0] == '{' && (s.kind == kindStruct || s.kind == kindMap):
+		entries := jsonFormat.splitMap(data)
+		clarified := make(map[rawKey]rawValue, len(entries))
+		for key, value := range entries {
+			f, _ := s.entry(key)
+			clarified[key] = c.clarifyJSON(f.shape, value)
+			if m := c.markFor(f, value); m != noMark {
+				clarified[jsonFormat.markKey(key)] = rawValue(jsonFormat.markValue(m))
+			}
+		}
+		return must(JSON.Marshal(clarified))
+	case data[0] == '[' && s.kind == kindList:
+		elements := jsonFormat.splitList(data)
+		for i, element := range elements {
+			elements[i] = c.clarifyJSON(s.elem, element)
+		}
+		return must(JSON.Marshal(elements))
+	}
+	return data
 }
 
 // appendItem appends the clarified first item of well-formed CBOR to b, and returns what follows that item.
@@ -122,8 +164,8 @@ func (c *Clarifier) appendFields(b []byte, s *shape, count uint64, data []byte) 
 			f.shape = unknownShape // The library names a few fields in its own way.
 		}
 		b, data = c.appendItem(append(b, key...), f.shape, value)
-		if mark := c.markFor(f.typ, value[:len(value)-len(data)]); mark != "" {
-			b = append(append(b, markOf(rawKey(key))...), mark...)
+		if m := c.markFor(f, value[:len(value)-len(data)]); m != noMark {
+			b = append(append(b, cborFormat.markKey(rawKey(key))...), cborFormat.markValue(m)...)
 			written++
 		}
 	}
@@ -132,13 +174,14 @@ func (c *Clarifier) appendFields(b []byte, s *shape, count uint64, data []byte) 
 	return slices.Insert(b, start, head...), data
 }
 
-// markFor returns the value of the mark for a field of type t with the encoded item, or "" if it needs none.
-func (c *Clarifier) markFor(t reflect.Type, item []byte) string {
+// markFor returns the mark that a field with the encoded item needs.
+func (c *Clarifier) markFor(f field, item []byte) mark {
+	isZero := !f.isPromoted && bytes.Equal(item, c.zeros[f.typ])
 	switch {
-	case bytes.Equal(item, c.zeros[t]):
+	case isZero && c.marksUnset && !c.format.isUnset(item):
 		return markUnset
-	case isNullable(t) && string(item) != cborNull && cborFormat.isUnset(item):
+	case !isZero && f.isOptional() && c.format.isUnset(item):
 		return markSet
 	}
-	return ""
+	return noMark
 }

@@ -101,9 +101,13 @@ func (f *format) compareEntries(s *shape, stored, known map[rawKey]rawValue) (un
 // be what a pointer has selected.
 func (f *format) isUnset(value []byte) bool {
 	if f.zeroIsSet {
-		return string(value) == cborNull || string(value) == "null"
+		return isNull(value)
 	}
 	return slices.Contains(f.empty, string(value)) && f.splitMap(value) == nil && f.splitList(value) == nil
+}
+
+func isNull(value []byte) bool {
+	return string(value) == "null" || string(value) == "\xf6" // Neither is well-formed in the other format.
 }
 
 // entry describes the value under a key of a struct or a map.

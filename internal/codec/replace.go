@@ -20,14 +20,14 @@ type Members struct {
 	Retired []string `json:"retired,omitempty"`
 	// IsExact is false if the cluster's version does not record which fields are retired.
 	IsExact bool `json:"is_exact,omitempty"`
-	// HasPointers is the result of [HasPointers] for the fields that the writer lacks. The writer sets it.
-	HasPointers bool `json:"-"`
+	// HasOptional is the result of [HasOptional] for the fields that the writer lacks. The writer sets it.
+	HasOptional bool `json:"-"`
 }
 
-// HasPointers reports whether any of the given fields of a table is a pointer inside a list or a map. A stored 0, false
-// or "" may then be set, so Replace must not drop it with a changed element.
-func HasPointers(record topology.TableFormat, fields []string) bool {
-	return slices.ContainsFunc(fields, func(path string) bool { return record.Kinds[path+pointerSuffix] != "" })
+// HasOptional reports whether any of the given fields of a table is optional, such as a pointer, and inside a list or a
+// map. A stored 0, false or "" may then be set, so Replace must not drop it with a changed element.
+func HasOptional(record topology.TableFormat, fields []string) bool {
+	return slices.ContainsFunc(fields, func(path string) bool { return record.Kinds[path+optionalSuffix] != "" })
 }
 
 // Replace returns encoded, a result of Encode, with the fields of stored that V lacks and that are not retired.
@@ -56,7 +56,7 @@ func (t *Typed[V]) replace(stored, encoded []byte, members Members) (merged []by
 	case t.shape != nil:
 		lenient := *t.format
 		lenient.acceptsUnset, lenient.dropsUnplaced = true, !members.IsExact
-		lenient.zeroIsSet = members.HasPointers
+		lenient.zeroIsSet = members.HasOptional
 		merged, err = lenient.merge(t.shape, t.format.prune(t.shape, stored, members.Retired), known, encoded)
 	default:
 		if known, err = t.codec.Marshal(&old); err == nil {

@@ -41,6 +41,17 @@ type field struct {
 	// encoding is the option of the tag that changes the stored form, or "".
 	encoding string
 	repeated bool // of a protobuf message
+	// isPromoted means that the field belongs to an embedded pointer, so it is stored only if that is not nil.
+	isPromoted bool
+}
+
+// isOptional reports whether a stored 0, false or "" may mean that the program has set the field.
+func (f field) isOptional() bool {
+	if f.typ == nil { // The position is no field, or is in a protobuf message.
+		return false
+	}
+	isNullable := f.typ.Kind() == reflect.Pointer || f.typ.Kind() == reflect.Interface
+	return f.isPromoted || f.shape.kind == kindOpaque || (isNullable && f.shape.kind != kindStruct)
 }
 
 // The kinds of shape that are not compared byte by byte.
@@ -207,7 +218,11 @@ func (in *inspector) inspectFields(s *shape, t reflect.Type, path string, outer 
 		case flattened:
 			in.readBack = in.readBack || f.Type != target
 			s.embedded = append(s.embedded, f.Name)
+			first := len(s.order)
 			in.inspectFields(s, target, fieldPath, outer)
+			if f.Type != target {
+				s.markPromoted(s.order[first:])
+			}
 		default:
 			name = cmp.Or(name, f.Name)
 			key := in.format.fieldKey(name, options)
@@ -220,6 +235,14 @@ func (in *inspector) inspectFields(s *shape, t reflect.Type, path string, outer 
 				quoted: strings.Contains(options, "string"), encoding: in.format.encodingOption(options),
 			}
 		}
+	}
+}
+
+// markPromoted sets field.isPromoted for the fields with the given names.
+func (s *shape) markPromoted(names []string) {
+	for key, f := range s.fields {
+		f.isPromoted = f.isPromoted || slices.Contains(names, f.name)
+		s.fields[key] = f
 	}
 }
 
@@ -261,9 +284,9 @@ const (
 	// The mark is an entry of its own, which keeps the schema compatible with one that lacks it.
 	customSuffix = topology.CustomEncodingSuffix
 	customMark   = "custom"
-	// pointerSuffix marks, in the same way, a field inside a list or a map that is a pointer or an interface.
-	pointerSuffix = "[pointer]"
-	pointerMark   = "pointer"
+	// optionalSuffix marks, in the same way, an optional field that can be inside a list or a map.
+	optionalSuffix = "[optional]"
+	optionalMark   = "optional"
 	// A schema has every position down to fullSchemaDepth. Below that, it describes the contents of each type only at
 	// its first maxDeepUses positions, because types that refer to each other have exponentially many.
 	// Decode checks all positions.
@@ -281,16 +304,19 @@ type position struct {
 // addShape describes the type of the values, level by level.
 func (sc *schema) addShape(root *shape) {
 	deepUses := make(map[*shape]int)
+	var optional []string
+	recursInList := false // Any field may then be inside a list, although its position is not.
 	for queue := []position{{path: rootPath, field: field{shape: root}}}; len(queue) > 0; queue = queue[1:] {
 		p, s := queue[0], queue[0].field.shape
 		sc.Kinds[p.path] = p.kind()
 		if s.custom {
 			sc.Kinds[p.path+customSuffix] = customMark
 		}
-		if isNullable(p.field.typ) && strings.Contains(p.path, "[]") {
-			sc.Kinds[p.path+pointerSuffix] = pointerMark
+		if p.field.isOptional() {
+			optional = append(optional, p.path)
 		}
 		if slices.Contains(p.outer, s) {
+			recursInList = recursInList || strings.Contains(p.path, "[]")
 			continue
 		}
 		if len(p.outer) >= fullSchemaDepth {
@@ -301,6 +327,11 @@ func (sc *schema) addShape(root *shape) {
 		}
 		sc.addGoNames(p.path, s)
 		queue = append(queue, p.children()...)
+	}
+	for _, path := range optional {
+		if recursInList || strings.Contains(path, "[]") {
+			sc.Kinds[path+optionalSuffix] = optionalMark
+		}
 	}
 }
 

@@ -122,7 +122,7 @@ func (p *Proposer[C, R]) configure(name string, list []Option) (options, error) 
 		if p.commands, err = codec.For[C](o.codec); err != nil {
 			return fmt.Errorf("the commands: %w", err)
 		}
-		p.clarifier = p.commands.Clarifier(0) // The log keeps each command, so it gets only the necessary marks.
+		p.clarifier = p.commands.Clarifier(protocol.MaxValueBytes)
 		if p.results, err = codec.For[R](nil); err != nil {
 			return fmt.Errorf("the results: %w", err)
 		}

@@ -109,7 +109,7 @@ func (t *Table) adoptDescribed(response *protocol.Response, version uint64) (*wr
 
 func (t *Table) adoptPlan(d Description, version uint64) *writePlan {
 	missing := d.FieldsNotIn(t.values.Format(), d.Retired)
-	d.HasPointers = codec.HasPointers(d.TableFormat, missing)
+	d.HasOptional = codec.HasOptional(d.TableFormat, missing)
 	plan := &writePlan{version: version, members: d.Members, merges: missing != nil}
 	t.lastPlan.Store(plan)
 	return plan
