@@ -9,7 +9,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/skshohagmiah/clusterkit/cmd/clusterkit/internal/archive"
+	"github.com/skshohagmiah/clusterkit/internal/backup/archive"
 )
 
 var momentsPerEvent = flag.Int("moments", 6, "the number of random moments that each event of an archive restores")

@@ -12,7 +12,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 	"github.com/prometheus/client_golang/prometheus/promhttp"
 
-	"github.com/skshohagmiah/clusterkit/cmd/clusterkit/internal/archive"
+	"github.com/skshohagmiah/clusterkit/internal/backup/archive"
 )
 
 // archiverMetrics are the metrics of "backup --follow". The ages grow by themselves, so they also show an archiver that

@@ -8,7 +8,7 @@ import (
 	"strings"
 	"text/tabwriter"
 
-	"github.com/skshohagmiah/clusterkit/cmd/clusterkit/internal/archive"
+	"github.com/skshohagmiah/clusterkit/internal/backup/archive"
 )
 
 // archiveDocument is the output of "clusterkit verify-backup DIR --json".

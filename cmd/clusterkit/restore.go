@@ -12,9 +12,9 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/skshohagmiah/clusterkit/cmd/clusterkit/internal/archive"
 	"github.com/skshohagmiah/clusterkit/http/api"
 	"github.com/skshohagmiah/clusterkit/http/httpjson"
+	"github.com/skshohagmiah/clusterkit/internal/backup/archive"
 	"github.com/skshohagmiah/clusterkit/internal/storebackup"
 	"github.com/skshohagmiah/clusterkit/internal/topology"
 	"github.com/skshohagmiah/clusterkit/replica/tableapi"

@@ -10,8 +10,8 @@ import (
 	"slices"
 	"syscall"
 
-	"github.com/skshohagmiah/clusterkit/cmd/clusterkit/internal/archive"
-	"github.com/skshohagmiah/clusterkit/cmd/clusterkit/internal/revert"
+	"github.com/skshohagmiah/clusterkit/internal/backup/archive"
+	"github.com/skshohagmiah/clusterkit/internal/backup/revert"
 )
 
 // tableChangesCmd lists changes from an archive. It contacts no node.

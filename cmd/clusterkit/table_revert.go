@@ -9,7 +9,7 @@ import (
 	"os"
 	"slices"
 
-	"github.com/skshohagmiah/clusterkit/cmd/clusterkit/internal/revert"
+	"github.com/skshohagmiah/clusterkit/internal/backup/revert"
 	"github.com/skshohagmiah/clusterkit/internal/topology"
 	"github.com/skshohagmiah/clusterkit/replica/tablebackup"
 )

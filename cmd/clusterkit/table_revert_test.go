@@ -19,9 +19,9 @@ import (
 
 	"github.com/skshohagmiah/clusterkit"
 	"github.com/skshohagmiah/clusterkit/clustertest"
-	"github.com/skshohagmiah/clusterkit/cmd/clusterkit/internal/archive"
-	"github.com/skshohagmiah/clusterkit/cmd/clusterkit/internal/revert"
 	"github.com/skshohagmiah/clusterkit/internal/attach"
+	"github.com/skshohagmiah/clusterkit/internal/backup/archive"
+	"github.com/skshohagmiah/clusterkit/internal/backup/revert"
 	"github.com/skshohagmiah/clusterkit/internal/topology"
 	"github.com/skshohagmiah/clusterkit/replica"
 	"github.com/skshohagmiah/clusterkit/replica/lock"

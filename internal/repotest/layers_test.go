@@ -33,6 +33,7 @@ var layers = []layer{
 	}},
 	{name: "programs and optional features", avoids: "internal/node", rows: []string{
 		"cmd/clusterkit/...  adapters/...",
+		"internal/backup/...",
 		"replica/lock  replica/statemachine",
 		"replica  cache  store  statefulset  workload", // A program with only caches does not link pebble.
 		"internal/pod  internal/storebackup",
@@ -145,7 +146,7 @@ var owners = []owner{
 	{"github.com/hashicorp/raft-boltdb/...  go.etcd.io/bbolt/...", "raftstore/internal/disk  bench/...  examples/..."},
 	{"github.com/hashicorp/...", "raftstore  raftstore/internal/...  raftstore/recovery  bench/..."},
 	{"github.com/buraksezer/consistent", "ring/hashring  bench/..."},
-	{"github.com/cockroachdb/pebble/...", "replica/internal/storage/...  cmd/clusterkit/internal/archive  " +
+	{"github.com/cockroachdb/pebble/...", "replica/internal/storage/...  internal/backup/archive  " +
 		"bench/...  examples/..."},
 	{"github.com/maypok86/otter/...", "cache"},
 	{"github.com/prometheus/client_golang/prometheus", "..."}, // Its types are part of the public API.

@@ -11,7 +11,7 @@ import (
 
 	"pgregory.net/rapid"
 
-	"github.com/skshohagmiah/clusterkit/cmd/clusterkit/internal/archive"
+	"github.com/skshohagmiah/clusterkit/internal/backup/archive"
 	"github.com/skshohagmiah/clusterkit/internal/topology"
 	"github.com/skshohagmiah/clusterkit/replica/tablebackup"
 )
