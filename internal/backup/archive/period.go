@@ -67,3 +67,17 @@ func without(periods []Period, removed Period) (rest []Period) {
 	}
 	return rest
 }
+
+func earlier(a, b time.Time) time.Time {
+	if b.Before(a) {
+		return b
+	}
+	return a
+}
+
+func later(a, b time.Time) time.Time {
+	if b.After(a) {
+		return b
+	}
+	return a
+}
