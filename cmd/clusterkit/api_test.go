@@ -128,7 +128,7 @@ func TestAddr_FlagOverridesEnvironmentOverridesDefault(t *testing.T) {
 		if err != nil {
 			t.Fatalf("%+v: %v", tc, err)
 		}
-		if got := parsed.Selected().Target.Interface().(statusCmd).Addr.base.Host; got != tc.want {
+		if got := parsed.Selected().Target.Interface().(statusCmd).Addr.Base.Host; got != tc.want {
 			t.Errorf("env %q, args %v: address = %s, want %s", tc.env, tc.args, got, tc.want)
 		}
 	}

@@ -140,7 +140,7 @@ func newDepot(t *testing.T, nodes, partitions int, prepare ...func(*depot)) *dep
 	return d
 }
 
-func (d *depot) client() batchClient {
+func (d *depot) client() apiClient {
 	const first = "10.0.0.1:8080"
 	client := apiClient{dial: func(ctx context.Context, _, addr string) (net.Conn, error) {
 		if d.isUnplugged.Load() {
@@ -158,7 +158,7 @@ func (d *depot) client() batchClient {
 		addr = "localhost:8080"
 	}
 	mustSucceed(d.t, client.Addr.UnmarshalText([]byte(addr)))
-	return batchClient{apiClient: client}
+	return client
 }
 
 // now is the archiver's clock.
@@ -166,10 +166,10 @@ func (d *depot) now() time.Time { return time.Now().Add(time.Duration(d.clockOff
 
 func (d *depot) startArchiver() { d.startArchiverWith(d.client()) }
 
-func (d *depot) startArchiverWith(client batchClient) {
+func (d *depot) startArchiverWith(client apiClient) {
 	ctx, cancel := context.WithCancel(context.Background())
 	var running sync.WaitGroup
-	command := &backupCmd{batchClient: client, Follow: d.dir}
+	command := &backupCmd{apiClient: client, Follow: d.dir}
 	running.Go(func() {
 		if err := command.Run(&env{ctx: ctx, stderr: &d.log, now: d.now}); err != nil {
 			d.t.Errorf("the archiver has failed: %v", err)
@@ -242,7 +242,7 @@ func (d *depot) mustVerify() archiveDocument {
 
 // restore restores a moment of the archive in dir into this cluster.
 func (d *depot) restore(dir string, at time.Time, flags restoreCmd) (output string, err error) {
-	flags.batchClient, flags.File, flags.At = d.client(), dir, timeFlag{absolute: at}
+	flags.apiClient, flags.File, flags.At = d.client(), dir, timeFlag{absolute: at}
 	return execute(d.t.Context(), &flags, "")
 }
 

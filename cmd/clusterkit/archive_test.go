@@ -15,6 +15,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/skshohagmiah/clusterkit/internal/backup"
 	"github.com/skshohagmiah/clusterkit/internal/backup/archive"
 	"github.com/skshohagmiah/clusterkit/replica"
 )
@@ -49,14 +50,13 @@ func (d *depot) mustRestore(dir string, at time.Time, flags restoreCmd) string {
 }
 
 func (d *depot) restoreLatest(dir string) error {
-	command := restoreCmd{batchClient: d.client(), File: dir, At: timeFlag{isLatest: true}, Overwrite: true}
+	command := restoreCmd{apiClient: d.client(), File: dir, At: timeFlag{isLatest: true}, Overwrite: true}
 	_, err := execute(d.t.Context(), &command, "")
 	return err
 }
 
 func (d *depot) mustClusterID() string {
-	client := d.client()
-	id, err := client.pinCluster(d.t.Context())
+	id, err := d.client().batch().PinCluster(d.t.Context())
 	mustSucceed(d.t, err)
 	return id
 }
@@ -238,7 +238,7 @@ func TestArchive_ExportsOnlyThePartitionWithAGap(t *testing.T) {
 		mustSucceed(t, err)
 		wantContains(t, "the log", d.log.String(), fmt.Sprintf("partitions=[%d]", partition))
 		target := newDepot(t, 1, depotPartitions)
-		_, err = execute(t.Context(), &restoreCmd{batchClient: target.client(), File: partial[0]}, "")
+		_, err = execute(t.Context(), &restoreCmd{apiClient: target.client(), File: partial[0]}, "")
 		wantError(t, err, "only some partitions")
 
 		_, err = target.restore(d.dir, inGap, restoreCmd{})
@@ -263,13 +263,13 @@ func TestArchive_ExportsOnlyThePartitionWithAGap(t *testing.T) {
 func TestArchive_RefusesASecondArchiverAndAnotherCluster(t *testing.T) {
 	inParallelBubble(t, func(t *testing.T) {
 		d := newFollowedDepot(t, 1)
-		_, err := execute(t.Context(), &backupCmd{batchClient: d.client(), Follow: d.dir}, "")
+		_, err := execute(t.Context(), &backupCmd{apiClient: d.client(), Follow: d.dir}, "")
 		wantError(t, err, "another archiver")
 
 		d.crashArchiver()
 		before := readFiles(t, d.dir)
 		other := newDepot(t, 1, depotPartitions)
-		_, err = execute(t.Context(), &backupCmd{batchClient: other.client(), Follow: d.dir}, "")
+		_, err = execute(t.Context(), &backupCmd{apiClient: other.client(), Follow: d.dir}, "")
 		wantError(t, err, "has the archive of cluster", "use a new directory")
 		if !maps.Equal(before, readFiles(t, d.dir)) {
 			t.Error("the refused archiver has changed the directory")
@@ -410,7 +410,7 @@ func TestArchive_SaysThatItLacksAMachine(t *testing.T) {
 		d.mustRestore(d.dir, d.awaitArchive(), restoreCmd{Table: []string{"tally"}, As: "old"})
 		d.awaitArchive()
 		verified, err := d.verify()
-		if !errors.Is(err, errBackupIncomplete) || len(verified.Incomplete) != 1 {
+		if !errors.Is(err, backup.ErrIncomplete) || len(verified.Incomplete) != 1 {
 			t.Errorf("got %+v and the error %v, want an incomplete period", verified, err)
 		}
 		mustSucceed(t, replica.AdminOf(d.Node(0)).DropTable(t.Context(), "old"))
@@ -467,7 +467,7 @@ func TestArchive_SaysThatAStoreIsOnlyInTheFullBackups(t *testing.T) {
 				at := d.awaitArchive()
 				wantContains(t, "the log", d.log.String(), "the store is only in the daily full backups")
 
-				command := restoreCmd{batchClient: s.client(), File: d.dir, At: timeFlag{absolute: at}, Overwrite: true}
+				command := restoreCmd{apiClient: s.client(), File: d.dir, At: timeFlag{absolute: at}, Overwrite: true}
 				output, err := execute(t.Context(), &command, "")
 				mustSucceed(t, err)
 				wantContains(t, "the output", output, "The store is only in the full backups")
@@ -517,7 +517,7 @@ func TestTableChanges_ListsWhatARevertNeeds(t *testing.T) {
 		for _, change := range changes {
 			lines.WriteString(change.line)
 		}
-		left, err := execute(ctx, &tableRevertCmd{batchClient: d.client(), File: "-"}, lines.String())
+		left, err := execute(ctx, &tableRevertCmd{apiClient: d.client(), File: "-"}, lines.String())
 		wantError(t, err, "has left 1 ")
 		wantContains(t, "the output", left, `"key":"good later"`)
 		d.wantStock(map[string]int{"old": 1, "{t}": 2, "good later": 5})
@@ -566,7 +566,7 @@ func TestTableChanges_ListsEachOfCombinedUpdates(t *testing.T) {
 				_, _ = io.WriteString(&lines, change.line)
 			}
 		}
-		_, err = execute(t.Context(), &tableRevertCmd{batchClient: d.client(), File: "-"}, lines.String())
+		_, err = execute(t.Context(), &tableRevertCmd{apiClient: d.client(), File: "-"}, lines.String())
 		mustSucceed(t, err)
 		d.wantStock(map[string]int{"counter": 25})
 	})

@@ -18,6 +18,7 @@ import (
 	"time"
 
 	"github.com/skshohagmiah/clusterkit"
+	"github.com/skshohagmiah/clusterkit/internal/backup"
 	"github.com/skshohagmiah/clusterkit/replica/statemachine"
 	"github.com/skshohagmiah/clusterkit/replica/tablebackup"
 )
@@ -124,7 +125,7 @@ func (n *journalNode) backUp() (path string) {
 	n.t.Helper()
 	return writeFile(n.t, func(file io.Writer) error {
 		var command backupCmd
-		command.Addr.base = &url.URL{Scheme: "http", Host: n.addr}
+		command.Addr.Base = &url.URL{Scheme: "http", Host: n.addr}
 		return command.Run(&env{now: fixedNow, ctx: n.t.Context(), stdout: file, stderr: io.Discard})
 	})
 }
@@ -149,11 +150,11 @@ func withoutPartition(t *testing.T, path string) string {
 			return err
 		}
 		defer in.Close()
-		writer, err := newBackupWriter(out, backupHeader{ClusterID: "source"})
+		writer, err := backup.NewWriter(out, backup.Header{ClusterID: "source"})
 		if err != nil {
 			return err
 		}
-		_, _, err = readBackup(in, func(chunk backupChunk) error {
+		_, _, err = backup.Read(in, func(chunk backup.Chunk) error {
 			parsed, err := tablebackup.Parse(chunk.Data)
 			if err != nil {
 				return err

@@ -24,11 +24,11 @@ func backUpAndRestoreAfterKill(t *testing.T, replicas int, killed []int, check f
 		o.Config = &clusterkit.Config{PartitionCount: 6, ReplicationFactor: replicas}
 	})
 	mustSucceed(t, c.App(0).Set(t.Context(), "apples", 1))
-	client := func() batchClient { return batchClient{apiClient: simulatedClient(t, c)} }
-	file := outputOf(t, &backupCmd{batchClient: client()})
+	client := func() apiClient { return simulatedClient(t, c) }
+	file := outputOf(t, &backupCmd{apiClient: client()})
 	commands := []runnable{
-		&backupCmd{batchClient: client()},
-		&restoreCmd{batchClient: client(), File: "-", Table: []string{"stock"}, Overwrite: true, DryRun: true},
+		&backupCmd{apiClient: client()},
+		&restoreCmd{apiClient: client(), File: "-", Table: []string{"stock"}, Overwrite: true, DryRun: true},
 	}
 	c.Kill(killed...)
 	start := time.Now()
@@ -74,13 +74,13 @@ func TestBackupAndRestore_WaitForAFailover(t *testing.T) {
 func TestUnreachable_AdvisesAnotherAddrOnlyIfThatAddressFails(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		c := clustertest.NewCluster(t, 2, func(node *clusterkit.ClusterKit) any { return node })
-		client := batchClient{apiClient: simulatedClient(t, c)}
-		_, err := client.pinCluster(t.Context())
+		client := simulatedClient(t, c).batch()
+		_, err := client.PinCluster(t.Context())
 		mustSucceed(t, err)
 		c.Kill(0, 1)
 		wantAdvice := func(ctx context.Context, want bool) {
 			t.Helper()
-			_, err := client.getStatus(ctx)
+			_, err := getStatus(ctx, client.Client)
 			if err == nil || strings.Contains(err.Error(), "--addr") != want {
 				t.Errorf("got %v, want advice about --addr: %t", err, want)
 			}
@@ -90,7 +90,7 @@ func TestUnreachable_AdvisesAnotherAddrOnlyIfThatAddressFails(t *testing.T) {
 		wantAdvice(interrupted, false)
 		for _, isAddr := range []bool{true, false, true} {
 			wantAdvice(t.Context(), isAddr)
-			client.switchNode()
+			client.SwitchNode()
 		}
 	})
 }

@@ -10,6 +10,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/skshohagmiah/clusterkit/internal/backup"
 	"github.com/skshohagmiah/clusterkit/internal/storebackup"
 	"github.com/skshohagmiah/clusterkit/ring"
 )
@@ -123,7 +124,7 @@ func TestBackup_StartsAPartitionAgainThatWasPartlyWritten(t *testing.T) {
 			}
 			return file.Write(b)
 		})
-		command := backupCmd{batchClient: s.client()}
+		command := backupCmd{apiClient: s.client()}
 		mustSucceed(t, command.Run(&env{ctx: t.Context(), stdout: out, stderr: io.Discard, now: time.Now}))
 		if count := strings.Count(file.String(), `"partition":0,"bytes"`); count != 1 ||
 			!strings.Contains(file.String(), `"attempt":`) {
@@ -156,12 +157,12 @@ func TestVerifyBackup_ChecksThePartitionsOfAStore(t *testing.T) {
 	} {
 		var file strings.Builder
 		layout := &storebackup.Layout{Partitions: 2, Hash: "md5"}
-		w, err := newBackupWriter(&file, backupHeader{ClusterID: "c", Store: layout})
+		w, err := backup.NewWriter(&file, backup.Header{ClusterID: "c", Store: layout})
 		mustSucceed(t, err)
 		for _, piece := range append(test.pieces, storebackup.Piece{IsLast: true}) {
 			data, err := json.Marshal(piece)
 			mustSucceed(t, err)
-			mustSucceed(t, w.Add(backupChunk{Store: storebackup.Name, Data: data}))
+			mustSucceed(t, w.Add(backup.Chunk{Store: storebackup.Name, Data: data}))
 		}
 		mustSucceed(t, w.Finish())
 		output, err := execute(t.Context(), &verifyBackupCmd{File: "-"}, file.String())

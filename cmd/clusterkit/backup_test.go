@@ -2,6 +2,8 @@ package main
 
 import (
 	"bytes"
+	"compress/gzip"
+	"errors"
 	"fmt"
 	"io"
 	"net/http"
@@ -98,7 +100,7 @@ func TestRestore_VerifiesBeforeItWrites(t *testing.T) {
 		n.wantWrites(t, writes...)
 
 		command := restoreCmd{File: "-"}
-		command.Addr.base = &url.URL{Scheme: "http", Host: n.addr}
+		command.Addr.Base = &url.URL{Scheme: "http", Host: n.addr}
 		err := command.Run(&env{now: fixedNow, ctx: t.Context(), stdin: strings.NewReader(content), stdout: io.Discard})
 		if (err == nil) != (writes != nil) {
 			t.Errorf("restore from standard input: got error %v", err)
@@ -118,4 +120,13 @@ func TestRestore_RefusesUnknownStoreBeforeItWrites(t *testing.T) {
 	_, stderr = n.restore(t, backup)
 	wantContains(t, "the error", stderr, `unknown store "fake"`)
 	n.wantWrites(t)
+}
+
+func compress(t *testing.T, content string) string {
+	t.Helper()
+	var file strings.Builder
+	w := gzip.NewWriter(&file)
+	_, err := io.WriteString(w, content)
+	mustSucceed(t, errors.Join(err, w.Close()))
+	return file.String()
 }

@@ -1,16 +1,12 @@
 package main
 
 import (
-	"cmp"
-	"errors"
-	"fmt"
 	"io"
-	"os"
 	"text/tabwriter"
 	"time"
 
+	"github.com/skshohagmiah/clusterkit/internal/backup"
 	"github.com/skshohagmiah/clusterkit/internal/storebackup"
-	"github.com/skshohagmiah/clusterkit/internal/topology"
 	"github.com/skshohagmiah/clusterkit/replica/tablebackup"
 )
 
@@ -48,37 +44,35 @@ func (c *verifyBackupCmd) Run(e *env) error {
 	if isDirectory(c.File) {
 		return c.verifyArchive(e)
 	}
-	input := e.stdin
-	if c.File != "-" {
-		file, err := os.Open(c.File)
-		if err != nil {
-			return err
-		}
-		defer func() { _ = file.Close() }() // opened read-only
-		input = file
+	input, closeInput, err := e.open(c.File)
+	if err != nil {
+		return err
 	}
-	backup, err := verifyBackup(e, input)
+	defer closeInput()
+	progress := &backupProgress{env: e}
+	contents, err := backup.Verify(e.ctx, input, progress.show)
+	progress.clear()
 	if err != nil {
 		return err
 	}
 	document := backupDocument{
-		ClusterID: backup.header.ClusterID, Created: backup.header.Created, SHA256: backup.checksum,
-		CustomDataKeys: len(backup.header.Data),
-		OmitsOwnStore:  backup.header.OmitsOwnStore,
-		Tables:         backup.tables.Tables(),
-		Restoring:      backup.tables.Restoring,
-		Incomplete:     backup.tables.Gaps,
+		ClusterID: contents.Header.ClusterID, Created: contents.Header.Created, SHA256: contents.Checksum,
+		CustomDataKeys: len(contents.Header.Data),
+		OmitsOwnStore:  contents.Header.OmitsOwnStore,
+		Tables:         contents.Tables.Tables(),
+		Restoring:      contents.Tables.Restoring,
+		Incomplete:     contents.Tables.Gaps,
 	}
-	if layout := backup.header.Store; layout != nil {
-		document.Store = &storeDocument{Layout: *layout, Bytes: backup.store.Bytes()}
+	if layout := contents.Header.Store; layout != nil {
+		document.Store = &storeDocument{Layout: *layout, Bytes: contents.Store.Bytes()}
 	}
 	if c.wantsJSON() {
 		return printJSON(e.stdout, document)
 	}
-	return document.print(e.stdout)
+	return document.print(e.stdout, contents.DescribeRestoring())
 }
 
-func (d *backupDocument) print(out io.Writer) error {
+func (d *backupDocument) print(out io.Writer, restoringNote string) error {
 	created := d.Created.Format(time.RFC3339)
 	if len(d.Incomplete) == 0 {
 		safePrintf(out, "The backup is intact.\n")
@@ -90,17 +84,11 @@ func (d *backupDocument) print(out io.Writer) error {
 	if d.Store != nil {
 		safePrintf(out, "store        %s, with %s\n", formatBytes(d.Store.Bytes), d.Store.Layout.String())
 	}
-	if len(d.Restoring) > 0 {
-		safePrintf(out, "%s\n", describeRestoring(d.Restoring))
+	if restoringNote != "" {
+		safePrintf(out, "%s\n", restoringNote)
 	}
 	noteOwnStore(out, d.OmitsOwnStore)
 	return printBackupTables(out, d.Tables)
-}
-
-// describeRestoring warns of a backup that was made during an unfinished restore of the given tables.
-func describeRestoring(tables []string) string {
-	return fmt.Sprintf("The cluster had an unfinished restore of the tables %q. The backup has them as they were "+
-		"before that restore.", tables)
 }
 
 // separateMachines divides the contents of a backup into the tables and the state machines.
@@ -132,55 +120,4 @@ func printBackupTables(out io.Writer, all []tablebackup.TableSummary) error {
 		safePrintf(w, "%s\t%s\t%d\t%s\n", m.Name, m.Format.Codec, m.Partitions, formatBytes(m.Bytes))
 	}
 	return w.Flush()
-}
-
-// verifiedBackup describes an intact backup file.
-type verifiedBackup struct {
-	header   backupHeader
-	checksum string
-	// bytes is the size of all chunks.
-	bytes  int64
-	tables *tablebackup.Summary
-	store  storebackup.Summary
-}
-
-// verifyBackup reads a whole file. It checks the checksum, decodes every entry of the tables, and checks that the state
-// machines have all their snapshots, and the store all its partitions.
-func verifyBackup(e *env, file io.Reader) (*verifiedBackup, error) {
-	backup := &verifiedBackup{tables: tablebackup.NewSummary()}
-	progress := e.startProgress()
-	defer progress.clear()
-	var err, chunkErr error
-	backup.header, backup.checksum, err = readBackup(file, func(chunk backupChunk) error {
-		progress.update("verified %s", formatBytes(backup.bytes))
-		chunkErr = cmp.Or(chunkErr, backup.add(chunk)) // A wrong checksum would explain that error better.
-		return e.ctx.Err()
-	})
-	if err == nil && backup.header.OnlyPartitions != nil {
-		return backup, errors.New("the file has only some partitions, and belongs to an archive: give its directory")
-	}
-	chunkErr = cmp.Or(chunkErr, backup.tables.CheckComplete(), backup.store.CheckComplete(backup.header.Store))
-	if err == nil && chunkErr != nil {
-		err = fmt.Errorf("%w: %w", errBackupUnsupported, chunkErr)
-	}
-	return backup, err
-}
-
-func (b *verifiedBackup) add(chunk backupChunk) error {
-	b.bytes += int64(len(chunk.Data))
-	if chunk.Store == storebackup.Name {
-		piece, err := parsePiece(chunk)
-		if err != nil {
-			return err
-		}
-		return b.store.Add(piece)
-	}
-	if chunk.Store != topology.TableStore {
-		return fmt.Errorf("it has data of the unknown store %q", chunk.Store)
-	}
-	tables, err := tablebackup.Parse(chunk.Data)
-	if err != nil {
-		return err
-	}
-	return b.tables.Add(tables)
 }

@@ -8,6 +8,7 @@ import (
 	"strings"
 	"text/tabwriter"
 
+	"github.com/skshohagmiah/clusterkit/internal/backup"
 	"github.com/skshohagmiah/clusterkit/internal/backup/archive"
 )
 
@@ -59,7 +60,7 @@ func (c *verifyBackupCmd) verifyArchive(e *env) error {
 		return errors.New("the archive lacks a file that one of its gaps names: copy it into the directory")
 	case slices.ContainsFunc(timeline.Incomplete, func(p archive.Period) bool { return p.To.Equal(latest) }):
 		return fmt.Errorf("%w: the latest moment lacks a state machine, which the archiver's log names; "+
-			"repair that, and the archiver takes a new full backup within an hour", errBackupIncomplete)
+			"repair that, and the archiver takes a new full backup within an hour", backup.ErrIncomplete)
 	}
 	return nil
 }

@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"github.com/skshohagmiah/clusterkit/http/api"
+	"github.com/skshohagmiah/clusterkit/internal/adminclient"
 	"github.com/skshohagmiah/clusterkit/internal/util/fsutil"
 	"github.com/skshohagmiah/clusterkit/topology"
 )
@@ -24,9 +25,9 @@ const maxParallelNodes = 16
 // debugCmd writes an archive for a bug report. It asks each node directly, so it needs no quorum.
 type debugCmd struct {
 	apiClient
-	File    string        `arg:"" optional:"" help:"File to create, or - for standard output. Default: clusterkit-debug-TIME.tar.gz."`
-	Nodes   []address     `placeholder:"HOST:PORT" help:"Addresses of further nodes. They get the token, like --addr."`
-	Timeout time.Duration `default:"10s" help:"How long to wait for each node."`
+	File    string                `arg:"" optional:"" help:"File to create, or - for standard output. Default: clusterkit-debug-TIME.tar.gz."`
+	Nodes   []adminclient.Address `placeholder:"HOST:PORT" help:"Addresses of further nodes. They get the token, like --addr."`
+	Timeout time.Duration         `default:"10s" help:"How long to wait for each node."`
 }
 
 // Help implements kong.HelpProvider.
@@ -132,7 +133,7 @@ func (c *debugCmd) collectAll(ctx context.Context, archive *debugArchive, done, 
 
 // namedNodes returns the nodes of --nodes, without repetitions and without --addr.
 func (c *debugCmd) namedNodes() (nodes []*debugNode) {
-	key := func(a address) string { return canonicalHost(a.base.Host) + a.base.Path }
+	key := func(a adminclient.Address) string { return adminclient.CanonicalHost(a.Base.Host) + a.Base.Path }
 	seen := map[string]bool{key(c.Addr): true}
 	for _, addr := range c.Nodes {
 		if !seen[key(addr)] {
@@ -146,19 +147,19 @@ func (c *debugCmd) namedNodes() (nodes []*debugNode) {
 }
 
 // otherMembers returns the members in the topology of guide that have not been asked. They get the token only where
-// a batchClient would send it too, and only while they are active: any process can take the port of a dead member,
+// a batch would send it too, and only while they are active: any process can take the port of a dead member,
 // and claim its ID.
 func otherMembers(guide *debugNode, asked []*debugNode) (nodes []*debugNode) {
-	isDirect := slices.ContainsFunc(guide.cluster.Nodes, guide.client.Addr.isAdvertisedBy)
+	isDirect := slices.ContainsFunc(guide.cluster.Nodes, guide.client.Addr.IsAdvertisedBy)
 	for _, member := range guide.cluster.Nodes {
 		if slices.ContainsFunc(asked, func(n *debugNode) bool { return n.is(member) }) {
 			continue
 		}
 		n := &debugNode{id: member.ID, client: guide.client}
-		n.client.clusterID = guide.cluster.ID
-		n.client.Addr.base = &url.URL{Scheme: guide.client.Addr.base.Scheme, Host: canonicalHost(member.IP)}
+		n.clusterID = guide.cluster.ID
+		n.client.Addr.Base = &url.URL{Scheme: guide.client.Addr.Base.Scheme, Host: adminclient.CanonicalHost(member.IP)}
 		if !isDirect {
-			n.client.Addr.base.Scheme, n.client.Addr.schemeOmitted = "http", true // --ca decides, and not a proxy.
+			n.client.Addr.Base.Scheme, n.client.Addr.IsSchemeOmitted = "http", true // --ca decides, and not a proxy.
 			n.withholdToken("--addr is not in the topology")
 		} else if member.Status != topology.NodeActive.String() {
 			n.withholdToken("its status is " + member.Status)
@@ -170,7 +171,7 @@ func otherMembers(guide *debugNode, asked []*debugNode) (nodes []*debugNode) {
 
 // is reports whether n is the member. A node that has not responded is known only by its address.
 func (n *debugNode) is(member api.NodeDocument) bool {
-	return n.id == member.ID || (n.id == "" && n.client.Addr.isAdvertisedBy(member))
+	return n.id == member.ID || (n.id == "" && n.client.Addr.IsAdvertisedBy(member))
 }
 
 func (n *debugNode) withholdToken(reason string) {

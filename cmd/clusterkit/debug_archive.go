@@ -84,7 +84,7 @@ func (a *debugArchive) finish(nodes []*debugNode, membersKnown bool) error {
 		for file, err := range n.missing {
 			missing[file], summary.Complete = redactError(err), false
 		}
-		summary.Nodes = append(summary.Nodes, debugNodeSummary{n.id, n.client.Addr.base.Host, missing})
+		summary.Nodes = append(summary.Nodes, debugNodeSummary{n.id, n.client.Addr.Base.Host, missing})
 	}
 	content, err := formatJSON(summary)
 	if err != nil {

@@ -16,6 +16,7 @@ import (
 	"time"
 
 	"github.com/skshohagmiah/clusterkit/http/api"
+	"github.com/skshohagmiah/clusterkit/internal/adminclient"
 	"github.com/skshohagmiah/clusterkit/internal/util/textcheck"
 )
 
@@ -41,6 +42,9 @@ var errOtherNode = errors.New("another node responds at this address: use each n
 // debugNode is one node that debug asks, and what it has returned.
 type debugNode struct {
 	client apiClient
+	// clusterID is set for an address from the topology. timeout limits all requests together.
+	clusterID string
+	timeout   time.Duration
 	// id is "" for an address from the command line, until the node has responded.
 	id string
 	// whyNoToken is set if the user has a token, but client does not.
@@ -57,7 +61,7 @@ type debugNode struct {
 func (n *debugNode) collect(ctx context.Context, timeout time.Duration) {
 	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
-	n.client.headerTimeout = timeout
+	n.timeout = timeout
 	n.files, n.missing = map[string][]byte{}, map[string]error{}
 	if err := n.identify(ctx); err != nil {
 		n.missing[allFiles] = err
@@ -83,6 +87,13 @@ func (n *debugNode) collect(ctx context.Context, timeout time.Duration) {
 	}
 }
 
+// connect returns a client of the node that has the credentials of flags.
+func (n *debugNode) connect(flags apiClient) adminclient.Client {
+	client := flags.connect()
+	client.ClusterID, client.HeaderTimeout = n.clusterID, n.timeout
+	return client
+}
+
 func (n *debugNode) record(file string, content []byte, err error) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
@@ -97,18 +108,18 @@ func (n *debugNode) record(file string, content []byte, err error) {
 // address from the topology gets no token before it has passed.
 func (n *debugNode) identify(ctx context.Context) (err error) {
 	if n.id == "" {
-		n.id, err = n.client.getNodeID(ctx)
+		n.id, err = getNodeID(ctx, n.connect(n.client))
 		return err
 	}
 	var identity struct {
 		Match *bool `json:"match"`
 	}
-	query := url.Values{"cluster": {n.client.clusterID}, "node": {n.id}}
-	if err := n.client.withoutToken().getUntilDone(ctx, "identity", query, &identity); err != nil {
+	query := url.Values{"cluster": {n.clusterID}, "node": {n.id}}
+	if err := n.connect(n.client.withoutToken()).GetUntilDone(ctx, "identity", query, &identity); err != nil {
 		return err
 	}
 	if identity.Match == nil {
-		return n.client.notAPIError(n.client.Addr.base.JoinPath("identity"), unexpectedJSON)
+		return n.client.unexpectedJSON("identity")
 	}
 	if !*identity.Match {
 		return errOtherNode
@@ -117,23 +128,23 @@ func (n *debugNode) identify(ctx context.Context) (err error) {
 }
 
 // getNodeID returns the ID of the node at --addr.
-func (a apiClient) getNodeID(ctx context.Context) (string, error) {
+func getNodeID(ctx context.Context, client adminclient.Client) (string, error) {
 	// /health withholds the ID from a client that may not read. The second path then asks for the user's credentials.
 	for _, path := range []string{"health", "health/detailed"} {
 		var health struct {
 			NodeID string `json:"node_id"`
 		}
-		if err := a.getUntilDone(ctx, path, nil, &health); err != nil || health.NodeID != "" {
+		if err := client.GetUntilDone(ctx, path, nil, &health); err != nil || health.NodeID != "" {
 			return health.NodeID, err
 		}
 	}
-	return "", a.notAPIError(a.Addr.base.JoinPath("health"), unexpectedJSON)
+	return "", adminclient.NotAPIError(client.Addr.Base.JoinPath("health"), adminclient.UnexpectedJSON)
 }
 
 // fetchDocument returns one of debugDocuments.
 func (n *debugNode) fetchDocument(ctx context.Context, file string) ([]byte, error) {
 	var body json.RawMessage
-	if err := n.client.getUntilDone(ctx, debugDocuments[file], nil, &body); err != nil {
+	if err := n.connect(n.client).GetUntilDone(ctx, debugDocuments[file], nil, &body); err != nil {
 		return nil, err
 	}
 	var document map[string]any
@@ -157,18 +168,18 @@ func (n *debugNode) fetchDocument(ctx context.Context, file string) ([]byte, err
 }
 
 func (n *debugNode) fetchMetrics(ctx context.Context) ([]byte, error) {
-	resp, err := n.client.openGet(ctx, "metrics", nil)
+	resp, err := n.connect(n.client).Open(ctx, "metrics", nil)
 	if err != nil {
 		return nil, err
 	}
 	defer func() { _ = resp.Body.Close() }()
-	body, err := io.ReadAll(io.LimitReader(resp.Body, maxResponseBytes))
+	body, err := io.ReadAll(io.LimitReader(resp.Body, adminclient.MaxResponseBytes))
 	if err != nil {
 		return nil, fmt.Errorf("read the metrics: %w", err)
 	}
 	metrics := redactMetrics(string(body))
-	if metrics == "" || len(body) == maxResponseBytes {
-		return nil, n.client.notAPIError(resp.Request.URL, "other metrics")
+	if metrics == "" || len(body) == adminclient.MaxResponseBytes {
+		return nil, adminclient.NotAPIError(resp.Request.URL, "other metrics")
 	}
 	return []byte(textcheck.EscapeLines(metrics)), nil
 }
@@ -181,7 +192,7 @@ func (n *debugNode) fetchProcess(ctx context.Context) (options, goroutines []byt
 		Options    json.RawMessage `json:"options"`
 		Goroutines string          `json:"goroutines"`
 	}
-	if err := n.client.getUntilDone(ctx, "debug/clusterkit", nil, &process); err != nil {
+	if err := n.connect(n.client).GetUntilDone(ctx, "debug/clusterkit", nil, &process); err != nil {
 		return nil, nil, err
 	}
 	if process.NodeID != n.id {
@@ -200,7 +211,7 @@ func formatJSON(v any) ([]byte, error) {
 
 // printOutcome tells the user what is missing, with one line for each distinct error.
 func (n *debugNode) printOutcome(out io.Writer) {
-	host := n.client.Addr.base.Host
+	host := n.client.Addr.Base.Host
 	name := cmp.Or(n.id, host)
 	if len(n.missing) == 0 {
 		safePrintf(out, "%s: complete\n", name)
@@ -209,9 +220,9 @@ func (n *debugNode) printOutcome(out io.Writer) {
 	for _, file := range slices.Sorted(maps.Keys(n.missing)) {
 		err := n.missing[file]
 		text := err.Error()
-		if unreachable, ok := errors.AsType[*unreachableError](err); ok {
-			text = fmt.Sprintf("no response from %s (%v)", host, unreachable.cause) // --addr is not at fault.
-		} else if n.whyNoToken != "" && hasErrorCode(err, "unauthorized") {
+		if unreachable, ok := errors.AsType[*adminclient.UnreachableError](err); ok {
+			text = fmt.Sprintf("no response from %s (%v)", host, unreachable.Cause) // --addr is not at fault.
+		} else if n.whyNoToken != "" && adminclient.HasCode(err, "unauthorized") {
 			text = "it got no token, because " + n.whyNoToken + ": add --nodes " + host
 		}
 		filesByError[text] = append(filesByError[text], file)

@@ -7,6 +7,7 @@ import (
 	"regexp"
 	"strings"
 
+	"github.com/skshohagmiah/clusterkit/internal/adminclient"
 	"github.com/skshohagmiah/clusterkit/internal/auth/clientauth"
 )
 
@@ -118,8 +119,8 @@ func redactLabel(label string) string {
 
 // redactError says why a request has failed, without the error's text. That of Security.Authorize may quote the token.
 func redactError(err error) string {
-	apiErr, isRefusal := errors.AsType[*apiError](err)
-	_, isUnreachable := errors.AsType[*unreachableError](err)
+	apiErr, isRefusal := errors.AsType[*adminclient.Error](err)
+	_, isUnreachable := errors.AsType[*adminclient.UnreachableError](err)
 	switch {
 	case isRefusal && publicErrorCodes[apiErr.Code]:
 		return apiErr.Code

@@ -314,7 +314,7 @@ func TestDebug_WaitsOnceForNodesThatHang(t *testing.T) {
 		client := simulatedClient(t, clustertest.NewCluster(t, 3, declareNothing))
 		command := &debugCmd{apiClient: client, File: "-", Timeout: 20 * time.Second}
 		command.dial = func(ctx context.Context, network, addr string) (net.Conn, error) {
-			if addr == client.Addr.base.Host {
+			if addr == client.Addr.Base.Host {
 				return client.dial(ctx, network, addr)
 			}
 			silent, _ := net.Pipe()

@@ -4,41 +4,13 @@ import (
 	"bytes"
 	"encoding/json"
 	"io"
-	"net/url"
 	"strings"
 	"testing"
 	"time"
 
+	"github.com/skshohagmiah/clusterkit/internal/adminclient"
 	"github.com/skshohagmiah/clusterkit/internal/testutil/fuzz"
 )
-
-// FuzzAddress checks that a rejected address produces an error that shows the expected format,
-// and that an accepted address is an HTTP or HTTPS URL that survives a round trip.
-func FuzzAddress(f *testing.F) {
-	for _, s := range []string{
-		"127.0.0.1:8080", ":8080", "http://h:1/prefix", "https://[::1]:9", "ftp://h", "h", "http://h?x=y", "",
-		"http://", "//h:1", "a b:1", "%zz:1",
-	} {
-		f.Add(s)
-	}
-	f.Fuzz(func(t *testing.T, text string) {
-		var a, reparsed address
-		if err := a.UnmarshalText([]byte(text)); err != nil {
-			if !strings.Contains(err.Error(), "HOST:PORT") {
-				t.Errorf("%q: error %q does not show the expected format", text, err)
-			}
-			return
-		}
-		if u, err := url.Parse(a.base.String()); err != nil || u.Host == "" ||
-			(u.Scheme != "http" && u.Scheme != "https") {
-			t.Errorf("%q was accepted as %q, %v", text, a.base, err)
-		}
-		err := reparsed.UnmarshalText([]byte(a.base.String()))
-		if err != nil || reparsed.base.String() != a.base.String() {
-			t.Errorf("%q: round trip = %v, %v; want %v", text, reparsed.base, err, a.base)
-		}
-	})
-}
 
 // FuzzCommandLine checks that the parser handles any command line in bounded memory,
 // and that its errors have a message. It does not run the commands.
@@ -92,7 +64,7 @@ func FuzzStream(f *testing.F) {
 	f.Fuzz(func(t *testing.T, b []byte) {
 		show := func() error {
 			printer := &changePrinter{out: io.Discard, now: func() time.Time { return time.Time{} }}
-			return readEvents(bytes.NewReader(b), func() {}, printer.handleEvent)
+			return adminclient.ReadEvents(bytes.NewReader(b), func() {}, printer.handleEvent)
 		}
 		if err := show(); err == nil {
 			t.Error("got nil at the end of the stream, want an error")

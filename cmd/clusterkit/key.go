@@ -45,7 +45,7 @@ func (c *keyCmd) Run(e *env) error {
 		return err
 	}
 	if k.Partition.ID == "" {
-		return c.notAPIError(c.Addr.base.JoinPath("partitions/key"), unexpectedJSON)
+		return c.unexpectedJSON("partitions/key")
 	}
 	// The lookup keeps the last known states, because clients route by them. The list does not.
 	var list partitionList

@@ -65,7 +65,7 @@ func (c *partitionsCmd) Run(e *env) error {
 		return err
 	}
 	if list.Partitions == nil {
-		return c.notAPIError(c.Addr.base.JoinPath("partitions"), unexpectedJSON)
+		return c.unexpectedJSON("partitions")
 	}
 	if list.lacksQuorum() {
 		safePrintf(e.stderr, noQuorumWarning)
@@ -157,7 +157,7 @@ func (c *failoversCmd) Run(e *env) error {
 	}
 	switch {
 	case list.Failovers == nil:
-		return c.notAPIError(c.Addr.base.JoinPath("failovers"), unexpectedJSON)
+		return c.unexpectedJSON("failovers")
 	case c.wantsJSON():
 		return printJSON(e.stdout, list)
 	case len(list.Failovers) == 0 && c.Offset == 0:

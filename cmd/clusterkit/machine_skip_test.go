@@ -6,6 +6,8 @@ import (
 	"net/http"
 	"net/http/httptest"
 	"testing"
+
+	"github.com/skshohagmiah/clusterkit/internal/adminclient"
 )
 
 func TestMachineSkip_SendsTheExactIndexAndTheConsent(t *testing.T) {
@@ -38,7 +40,7 @@ func TestMachineSkip_SaysWhatItHasSkippedAndWhatToDoNext(t *testing.T) {
 		"have logged its key", `"clusterkit status"`)
 
 	_, stdout, stderr = runCLI(t.Context(), append(args, "--json")...)
-	var result operationResult
+	var result adminclient.Result
 	if err := json.Unmarshal([]byte(stdout), &result); err != nil || result.Version != 7 {
 		t.Errorf("got %q, want only the result as JSON: %v", stdout+stderr, err)
 	}

@@ -14,6 +14,7 @@ import (
 
 	"github.com/alecthomas/kong"
 
+	"github.com/skshohagmiah/clusterkit/internal/backup"
 	"github.com/skshohagmiah/clusterkit/internal/version"
 )
 
@@ -122,6 +123,18 @@ type env struct {
 	command string // name of the selected command, such as "drain"
 }
 
+// open opens a file for reading, or returns standard input for "-".
+func (e *env) open(path string) (_ io.Reader, closeFile func(), _ error) {
+	if path == "-" {
+		return e.stdin, func() {}, nil
+	}
+	file, err := os.Open(path) //#nosec G304 -- the operator chooses the file
+	if err != nil {
+		return nil, nil, err
+	}
+	return file, func() { _ = file.Close() }, nil
+}
+
 // exitPanic carries an exit code from the parser to run. After kong prints help, it calls an
 // exit function that must not return. Ours panics, because os.Exit would terminate tests.
 type exitPanic int
@@ -162,7 +175,7 @@ func run(ctx context.Context, args []string, stdout, stderr io.Writer) (code int
 		if exit, ok := errors.AsType[exitError](err); ok {
 			return exit.code
 		}
-		if errors.Is(err, errBackupIncomplete) {
+		if errors.Is(err, backup.ErrIncomplete) {
 			return exitIncomplete
 		}
 		return exitFailed

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/skshohagmiah/clusterkit/http/httpjson"
+	"github.com/skshohagmiah/clusterkit/internal/adminclient"
 	"github.com/skshohagmiah/clusterkit/internal/topology"
 	"github.com/skshohagmiah/clusterkit/internal/util/wakeup"
 )
@@ -35,14 +36,9 @@ func escapePath(segments ...string) string {
 	return strings.Join(segments, "/")
 }
 
-// operationResult is the response to a successful operation.
-type operationResult struct {
-	Version uint64 `json:"version"` // the node's topology version after the operation
-}
-
 // runOperation posts body to path, calls each wait function in order, and prints the result.
 func (c *operationFlags) runOperation(e *env, path string, body any, waits ...func() error) error {
-	var result operationResult
+	var result adminclient.Result
 	if err := c.post(e.ctx, path, body, &result); err != nil {
 		return err
 	}
@@ -54,7 +50,7 @@ func (c *operationFlags) runOperation(e *env, path string, body any, waits ...fu
 	return c.printResult(e, result)
 }
 
-func (c *operationFlags) printResult(e *env, result operationResult) error {
+func (c *operationFlags) printResult(e *env, result adminclient.Result) error {
 	if c.wantsJSON() {
 		return printJSON(e.stdout, result)
 	}
@@ -110,12 +106,12 @@ func (w waitFlags) waitUntilDone(e *env, progress progressFunc) error {
 // runWhenAllowed posts body to path and prints the result. With --wait, it retries for as long as the node responds
 // with a conflict, which means that the cluster's current state does not allow the operation.
 func (c *operationFlags) runWhenAllowed(e *env, w waitFlags, path string, body any) error {
-	var result operationResult
+	var result adminclient.Result
 	err := c.post(e.ctx, path, body, &result)
-	if hasErrorCode(err, "conflict") && w.Wait {
+	if adminclient.HasCode(err, "conflict") && w.Wait {
 		err = w.waitUntilDone(e, func(ctx context.Context) (string, error) {
 			err := c.post(ctx, path, body, &result)
-			if hasErrorCode(err, "conflict") {
+			if adminclient.HasCode(err, "conflict") {
 				return "retrying until the cluster allows it, or you interrupt: " + err.Error(), nil
 			}
 			return "", err
@@ -165,9 +161,9 @@ func (c *operationFlags) drainProgress(node string, leaving bool) progressFunc {
 		}
 		err := c.get(ctx, escapePath("nodes", node, "drain"), nil, &drain)
 		if leaving && err != nil {
-			removed := hasErrorCode(err, "not_found")
+			removed := adminclient.HasCode(err, "not_found")
 			// If --addr is the leaving node itself, it stops responding once it has left.
-			exited := !isAPIError(err) && lastReplicaCount == 0
+			exited := !adminclient.IsResponse(err) && lastReplicaCount == 0
 			if removed || exited {
 				return "", nil
 			}
@@ -203,10 +199,10 @@ func (*restartCmd) Help() string {
 // Run announces the restart of the node to the cluster.
 func (c *restartCmd) Run(e *env) error {
 	if c.Node == "" {
-		ctx, cancel := context.WithTimeout(e.ctx, responseTimeout)
+		ctx, cancel := context.WithTimeout(e.ctx, adminclient.ResponseTimeout)
 		defer cancel()
 		var err error
-		if c.Node, err = c.getNodeID(ctx); err != nil {
+		if c.Node, err = getNodeID(ctx, c.connect()); err != nil {
 			return err
 		}
 	}
@@ -275,7 +271,7 @@ func (c *promoteCmd) Run(e *env) error {
 	if c.DryRun {
 		return nil
 	}
-	var result operationResult
+	var result adminclient.Result
 	request := map[string]any{"node": c.Node, "partitions": c.Partitions}
 	if err := c.post(e.ctx, "partitions/promote", request, &result); err != nil {
 		return err
@@ -287,7 +283,7 @@ func (c *promoteCmd) Run(e *env) error {
 
 // showWaits prints the partitions that the node leads, and does not serve until another replica has answered.
 func (c *promoteCmd) showWaits(e *env) error {
-	status, err := c.getStatus(e.ctx)
+	status, err := getStatus(e.ctx, c.connect())
 	if err != nil {
 		return err
 	}

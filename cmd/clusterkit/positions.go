@@ -96,7 +96,7 @@ func showRemoval(ctx context.Context, c *apiClient, out io.Writer, nodeID string
 	if err != nil || len(affected) == 0 {
 		return err
 	}
-	status, err := c.getStatus(ctx)
+	status, err := getStatus(ctx, c.connect())
 	if err != nil {
 		return fmt.Errorf("read the states of the nodes: %w", err)
 	}

@@ -79,7 +79,7 @@ func TestTopologyDiffers_IsReportedAndRepaired(t *testing.T) {
 						t.Errorf("node-%d has the custom data %q, want %q", i, got, want)
 					}
 				}
-				verify := &verifyCmd{apiClient: s.client().apiClient}
+				verify := &verifyCmd{apiClient: s.client()}
 				wantContains(t, "the output", outputOf(t, verify), "All replicas are intact and equal.")
 			})
 		})
@@ -163,7 +163,7 @@ func (s *shop) awaitStatus(what string, matches func(clusterStatus) bool) {
 func (s *shop) statusOf(node int) clusterStatus {
 	s.t.Helper()
 	s.entry.Store(int32(node))
-	status, err := s.client().getStatus(s.t.Context())
+	status, err := getStatus(s.t.Context(), s.client().connect())
 	mustSucceed(s.t, err)
 	return status
 }

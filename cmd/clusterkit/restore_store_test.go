@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/skshohagmiah/clusterkit"
+	"github.com/skshohagmiah/clusterkit/internal/backup"
 	"github.com/skshohagmiah/clusterkit/internal/util/wakeup"
 	"github.com/skshohagmiah/clusterkit/topology"
 )
@@ -225,7 +226,7 @@ func TestRestore_EndsRightAfterRandomFaults(t *testing.T) {
 // The follower stops while the partition refuses writes, so the cluster would readmit it without a copy.
 func TestRestore_WaitsForAFollowerThatTheMinimumNeeds(t *testing.T) {
 	t.Parallel()
-	for _, absence := range []time.Duration{time.Second, blockedTimeout + time.Minute} {
+	for _, absence := range []time.Duration{time.Second, backup.BlockedTimeout + time.Minute} {
 		t.Run(absence.String(), func(t *testing.T) {
 			inParallelBubble(t, func(t *testing.T) {
 				file, rows := backupOfNewShop(t, false)
@@ -239,7 +240,7 @@ func TestRestore_WaitsForAFollowerThatTheMinimumNeeds(t *testing.T) {
 				release()
 				time.Sleep(absence)
 				s.Restart(follower)
-				if err := wait(); absence < blockedTimeout {
+				if err := wait(); absence < backup.BlockedTimeout {
 					mustSucceed(t, err)
 				} else {
 					wantContains(t, "restore", fmt.Sprint(err), "too few replicas of partition-0")
@@ -384,7 +385,7 @@ func TestRestore_OfAnotherBackupIsTheOnlyWayOutOfAFailedLoad(t *testing.T) {
 			t.Errorf("the backup is at fault, but a node is suspended: %+v", health)
 		}
 
-		_, err = execute(t.Context(), &restoreCmd{batchClient: s.client(), Discard: true}, "")
+		_, err = execute(t.Context(), &restoreCmd{apiClient: s.client(), Discard: true}, "")
 		wantContains(t, "discard", fmt.Sprint(err), "still refuses all calls")
 		_, err = s.restore(t.Context(), file, restoreCmd{Table: []string{"stock"}})
 		wantContains(t, "restore of a table", fmt.Sprint(err), "a restore of the store is unfinished")

@@ -14,16 +14,17 @@ import (
 	"github.com/skshohagmiah/clusterkit"
 	"github.com/skshohagmiah/clusterkit/http/api"
 	"github.com/skshohagmiah/clusterkit/internal/auth/localauth"
+	"github.com/skshohagmiah/clusterkit/internal/backup"
 	"github.com/skshohagmiah/clusterkit/internal/topology"
 	"github.com/skshohagmiah/clusterkit/replica"
 )
 
 // restoreHeader restores a backup that has no chunks.
-func restoreHeader(t *testing.T, addr string, header backupHeader) (code int, output string) {
+func restoreHeader(t *testing.T, addr string, header backup.Header) (code int, output string) {
 	t.Helper()
 	header.ClusterID = "source"
 	var content strings.Builder
-	writer, err := newBackupWriter(&content, header)
+	writer, err := backup.NewWriter(&content, header)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -46,7 +47,7 @@ func TestRestore_ProtectsTheTarget(t *testing.T) {
 	t.Run("settings and epochs", func(t *testing.T) {
 		before := raftState(ck)
 		settings := api.SettingsDocument{ReplicationFactor: 2, MinInSyncReplicas: 2}
-		code, output := restoreHeader(t, addr, backupHeader{Settings: settings})
+		code, output := restoreHeader(t, addr, backup.Header{Settings: settings})
 		if code != exitOK {
 			t.Fatal(output)
 		}
@@ -67,7 +68,7 @@ func TestRestore_ProtectsTheTarget(t *testing.T) {
 		for i := range topology.MaxDataKeys {
 			data[fmt.Sprint(i)] = nil
 		}
-		code, output := restoreHeader(t, addr, backupHeader{Data: data})
+		code, output := restoreHeader(t, addr, backup.Header{Data: data})
 		if _, written := ck.CustomData().Get("0"); code != exitFailed || written {
 			t.Errorf("exit %d, %s; a key was written: %t; want a refusal without a write", code, output, written)
 		}
@@ -252,11 +253,11 @@ func TestRestore_ExceedsTheTokensOfABackupWithoutTables(t *testing.T) {
 	}
 	_, source := start()
 	const ahead = 1 << 62 // the year 2116
-	if code, output := restoreHeader(t, source, backupHeader{Revision: ahead}); code != exitOK {
+	if code, output := restoreHeader(t, source, backup.Header{Revision: ahead}); code != exitOK {
 		t.Fatal(output)
 	}
 	_, file, _ := runCLI(t.Context(), "backup", "--addr", source)
-	header, _, err := decodeBackup(t, file)
+	header, _, err := backup.Read(strings.NewReader(file), func(backup.Chunk) error { return nil })
 	if err != nil {
 		t.Fatal(err)
 	}

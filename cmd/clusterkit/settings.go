@@ -8,6 +8,7 @@ import (
 
 	"github.com/skshohagmiah/clusterkit/http/api"
 	"github.com/skshohagmiah/clusterkit/http/httpjson"
+	"github.com/skshohagmiah/clusterkit/internal/backup"
 	"github.com/skshohagmiah/clusterkit/internal/topology"
 )
 
@@ -65,7 +66,7 @@ func (c *settingsCmd) Run(e *env) error {
 	}
 	settings := doc.Settings()
 	w := tabwriter.NewWriter(e.stdout, 0, 0, columnGap, ' ', 0)
-	safePrintf(w, "heal-after\t%s\n", describeHealAfter(settings))
+	safePrintf(w, "heal-after\t%s\n", backup.DescribeHealAfter(settings))
 	safePrintf(w, "copy-timeout\t%v\n", settings.CopyTimeout)
 	safePrintf(w, "node-copies\t%d\n", settings.NodeCopies)
 	safePrintf(w, "cluster-copies\t%d %%\n", settings.ClusterCopies)
@@ -74,14 +75,6 @@ func (c *settingsCmd) Run(e *env) error {
 	safePrintf(w, "min-in-sync-replicas\t%d\n", settings.MinInSyncReplicas)
 	safePrintf(w, "balance-by\t%s\n", settings.BalanceBy)
 	return w.Flush()
-}
-
-// describeHealAfter formats HealAfter, whose default depends on the node that has failed.
-func describeHealAfter(s topology.Settings) string {
-	if s.HealAfter == 0 {
-		return "default (1m0s, or 2s with volatile data or only OnPartitionChange)"
-	}
-	return s.HealAfter.String()
 }
 
 // moveProgress reports how many moves are planned or in progress. It fetches the planned moves

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/skshohagmiah/clusterkit/http/httpjson"
+	"github.com/skshohagmiah/clusterkit/internal/adminclient"
 	"github.com/skshohagmiah/clusterkit/internal/status/health"
 	"github.com/skshohagmiah/clusterkit/replica/tableapi"
 	"github.com/skshohagmiah/clusterkit/topology"
@@ -33,12 +34,12 @@ type clusterStatus struct {
 }
 
 // getStatus fetches GET /status.
-func (a apiClient) getStatus(ctx context.Context) (status clusterStatus, err error) {
-	if err := a.get(ctx, "status", nil, &status); err != nil {
+func getStatus(ctx context.Context, client adminclient.Client) (status clusterStatus, err error) {
+	if err := client.Get(ctx, "status", nil, &status); err != nil {
 		return status, err
 	}
 	if status.ID == "" || status.Nodes == nil {
-		return status, a.notAPIError(a.Addr.base.JoinPath("status"), unexpectedJSON)
+		return status, adminclient.NotAPIError(client.Addr.Base.JoinPath("status"), adminclient.UnexpectedJSON)
 	}
 	return status, nil
 }
@@ -62,13 +63,14 @@ func (c *statusCmd) Run(e *env) error {
 
 // show fetches and prints the status. It offers the user's credentials only if the node has withheld something.
 func (c *statusCmd) show(e *env) (topology.HealthStatus, error) {
-	status, err := c.getStatus(e.ctx)
+	client := c.connect()
+	status, err := getStatus(e.ctx, client)
 	if err != nil {
 		return "", err
 	}
 	if status.Redacted {
-		c.offersCredentials = true
-		if complete, err := c.getStatus(e.ctx); err == nil { // Otherwise the first response is still worth showing.
+		client.OffersCredentials = true
+		if complete, err := getStatus(e.ctx, client); err == nil { // Otherwise the first is still worth showing.
 			status = complete
 		}
 	}

@@ -203,7 +203,7 @@ func (s *shop) holdOnce(matches func(node int, method string, partition int) boo
 	return held, func() { close(released) }
 }
 
-func (s *shop) client() batchClient {
+func (s *shop) client() apiClient {
 	client := apiClient{dial: func(ctx context.Context, _, _ string) (net.Conn, error) {
 		if s.beforeRequest != nil {
 			s.beforeRequest()
@@ -211,7 +211,7 @@ func (s *shop) client() batchClient {
 		return s.Dial(ctx, fmt.Sprintf("10.0.0.%d:8080", s.entry.Load()+1))
 	}}
 	mustSucceed(s.t, client.Addr.UnmarshalText([]byte("localhost:8080")))
-	return batchClient{apiClient: client}
+	return client
 }
 
 func execute(ctx context.Context, command runnable, stdin string) (output string, err error) {
@@ -221,7 +221,7 @@ func execute(ctx context.Context, command runnable, stdin string) (output string
 }
 
 func (s *shop) backup() (file string, err error) {
-	return execute(s.t.Context(), &backupCmd{batchClient: s.client()}, "")
+	return execute(s.t.Context(), &backupCmd{apiClient: s.client()}, "")
 }
 
 func (s *shop) mustBackup() string {
@@ -232,7 +232,7 @@ func (s *shop) mustBackup() string {
 }
 
 func (s *shop) restore(ctx context.Context, file string, flags restoreCmd) (output string, err error) {
-	flags.batchClient, flags.File = s.client(), "-"
+	flags.apiClient, flags.File = s.client(), "-"
 	return execute(ctx, &flags, file)
 }
 

@@ -10,6 +10,8 @@ import (
 	"strconv"
 	"strings"
 	"time"
+
+	"github.com/skshohagmiah/clusterkit/internal/adminclient"
 )
 
 const (
@@ -53,7 +55,7 @@ func tablePath(name string) string {
 
 // keysURL returns the URL of the table's keys.
 func (c *tableClient) keysURL(query url.Values) *url.URL {
-	u := c.Addr.base.JoinPath(tablePath(c.Table), "keys") //#nosec G125 -- the name is escaped
+	u := c.Addr.Base.JoinPath(tablePath(c.Table), "keys") //#nosec G125 -- the name is escaped
 	u.RawQuery = query.Encode()
 	return u
 }
@@ -65,30 +67,30 @@ func (c *tableClient) call(
 ) (valueType, error) {
 	ctx, cancel := context.WithTimeout(ctx, tableTimeout)
 	defer cancel()
-	api := c.apiClient
-	api.headerTimeout = tableTimeout
-	resp, err := api.send(ctx, method, c.keysURL(query), bytes.NewReader(body), header)
-	if apiErr, ok := errors.AsType[*apiError](err); ok {
-		return valueTypeOf(apiErr.header), err
+	api := c.connect()
+	api.HeaderTimeout = tableTimeout
+	resp, err := api.Send(ctx, method, c.keysURL(query), bytes.NewReader(body), header)
+	if apiErr, ok := errors.AsType[*adminclient.Error](err); ok {
+		return valueTypeOf(apiErr.Header), err
 	}
 	if err != nil {
 		return "", err
 	}
 	if valueTypeOf(resp.Header) == "" {
 		_ = resp.Body.Close() // the body is of no use
-		return "", c.notAPIError(resp.Request.URL, "no Value-Type header")
+		return "", adminclient.NotAPIError(resp.Request.URL, "no Value-Type header")
 	}
 	if result == nil {
 		return valueTypeOf(resp.Header), resp.Body.Close()
 	}
-	return valueTypeOf(resp.Header), c.decodeResponse(resp, result)
+	return valueTypeOf(resp.Header), adminclient.DecodeResponse(resp, result)
 }
 
 // getEntry reads one key. It returns a nil entry if the table exists but the key does not.
 func (c *tableClient) getEntry(ctx context.Context, key string) (*tableEntry, valueType, error) {
 	var entry tableEntry
 	kind, err := c.call(ctx, http.MethodGet, url.Values{"key": {key}, "entry": {"true"}}, nil, nil, &entry)
-	if kind != "" && hasErrorCode(err, "not_found") {
+	if kind != "" && adminclient.HasCode(err, "not_found") {
 		return nil, kind, nil
 	}
 	if err != nil {
@@ -99,8 +101,8 @@ func (c *tableClient) getEntry(ctx context.Context, key string) (*tableEntry, va
 
 // explainWriteError adds a warning to an error after which a write may have taken effect.
 func explainWriteError(err error) error {
-	unreachable, ok := errors.AsType[*unreachableError](err)
-	if hasErrorCode(err, "unknown_outcome") || (ok && unreachable.mayHaveArrived()) {
+	unreachable, ok := errors.AsType[*adminclient.UnreachableError](err)
+	if adminclient.HasCode(err, "unknown_outcome") || (ok && unreachable.MayHaveArrived()) {
 		return fmt.Errorf("%w\nThe write may or may not have taken effect: read the key to find out", err)
 	}
 	return err
@@ -268,7 +270,7 @@ func (c *tableDeleteCmd) Run(e *env) error {
 		header.Set("If-Match", "*")
 	}
 	_, err := c.call(e.ctx, http.MethodDelete, url.Values{"key": {c.Name}}, nil, header, nil)
-	if header.Get("If-Match") == "*" && hasErrorCode(err, "condition_failed") {
+	if header.Get("If-Match") == "*" && adminclient.HasCode(err, "condition_failed") {
 		return missingKeyError(c.Name)
 	}
 	if err != nil {

@@ -34,7 +34,7 @@ func (c *catalogClient) describe(ctx context.Context) (table tableapi.TableDescr
 		return table, err
 	}
 	if table.Name != c.Table {
-		return table, c.notAPIError(c.Addr.base.JoinPath("tables"), unexpectedJSON)
+		return table, c.unexpectedJSON("tables")
 	}
 	return table, nil
 }

@@ -10,6 +10,7 @@ import (
 	"slices"
 	"syscall"
 
+	"github.com/skshohagmiah/clusterkit/internal/backup"
 	"github.com/skshohagmiah/clusterkit/internal/backup/archive"
 	"github.com/skshohagmiah/clusterkit/internal/backup/revert"
 )
@@ -45,9 +46,7 @@ func (c *tableChangesCmd) Run(e *env) error {
 	out := bufio.NewWriter(e.stdout)
 	var formatter revert.Formatter
 	unlisted := make(map[string]bool)
-	ignoreHeader, ignoreStore := func(backupHeader) error { return nil }, func(backupChunk) error { return nil }
-	read := sourceReader(index, ignoreHeader, ignoreStore)
-	gaps, err := index.RowChanges(e.ctx, c.Tables, period, read, func(change archive.RowChange) error {
+	gaps, err := backup.RowChanges(e.ctx, index, c.Tables, period, func(change archive.RowChange) error {
 		for _, table := range change.TransactionTables {
 			if !slices.Contains(c.Tables, table) {
 				unlisted[table] = true

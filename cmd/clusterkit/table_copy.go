@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"net/url"
 
+	"github.com/skshohagmiah/clusterkit/internal/adminclient"
 	"github.com/skshohagmiah/clusterkit/replica/tableapi"
 )
 
@@ -35,7 +36,7 @@ func (c *tableCopyCmd) Validate() error {
 // Run copies the keys, and prints their number.
 func (c *tableCopyCmd) Run(e *env) error {
 	total, err := c.copyPages(e)
-	if hasErrorCode(err, "invalid_request") || hasErrorCode(err, "not_found") {
+	if adminclient.HasCode(err, "invalid_request") || adminclient.HasCode(err, "not_found") {
 		return err // The same command would fail again.
 	}
 	if err != nil {
@@ -55,13 +56,14 @@ func (c *tableCopyCmd) Run(e *env) error {
 func (c *tableCopyCmd) copyPages(e *env) (total tableapi.CopyResult, _ error) {
 	progress := e.startProgress()
 	defer progress.clear()
-	c.headerTimeout = tableTimeout
-	u := c.Addr.base.JoinPath(tablePath(c.To), "copy") //#nosec G125 -- the name is escaped
+	client := c.connect()
+	client.HeaderTimeout = tableTimeout
+	u := c.Addr.Base.JoinPath(tablePath(c.To), "copy") //#nosec G125 -- the name is escaped
 	query := url.Values{"from": {c.From}, "prefix": {c.Prefix}}
 	for {
 		u.RawQuery = query.Encode()
 		var page tableapi.CopyResult
-		if err := c.postBytes(e.ctx, u, "application/json", nil, &page); err != nil {
+		if err := client.PostBytes(e.ctx, u, "application/json", nil, &page); err != nil {
 			return total, err
 		}
 		total.Copied += page.Copied

@@ -12,6 +12,7 @@ import (
 	"strings"
 	"unicode/utf8"
 
+	"github.com/skshohagmiah/clusterkit/internal/adminclient"
 	"github.com/skshohagmiah/clusterkit/internal/util/textcheck"
 )
 
@@ -34,10 +35,10 @@ type tableEntry struct {
 	KeyBase64   []byte `json:"key_base64,omitempty"`
 	ValueBase64 []byte `json:"value_base64,omitempty"`
 	// Text describes a value that has no JSON form.
-	Text     string    `json:"text,omitempty"`
-	Revision uint64    `json:"revision,string"`
-	TTL      string    `json:"ttl,omitempty"`
-	Error    *apiError `json:"error,omitempty"`
+	Text     string             `json:"text,omitempty"`
+	Revision uint64             `json:"revision,string"`
+	TTL      string             `json:"ttl,omitempty"`
+	Error    *adminclient.Error `json:"error,omitempty"`
 }
 
 // content returns the exact bytes of a string or []byte value. It returns false for any other value.

@@ -73,7 +73,7 @@ func (c *promoteCmd) showStoppedMachines(e *env) error {
 	if len(c.Partitions) == 0 {
 		return nil // Only a listed partition discards anything.
 	}
-	status, err := c.getStatus(e.ctx)
+	status, err := getStatus(e.ctx, c.connect())
 	if err != nil {
 		return err
 	}

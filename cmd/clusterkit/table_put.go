@@ -13,6 +13,8 @@ import (
 	"strings"
 	"time"
 	"unicode/utf8"
+
+	"github.com/skshohagmiah/clusterkit/internal/adminclient"
 )
 
 const (
@@ -102,7 +104,7 @@ func (c *tablePutCmd) put(ctx context.Context, input []byte) error {
 	stored, kind, readErr := c.getEntry(ctx, c.Name)
 	checksFields := kind == typeJSON && !c.Replace && !c.IfAbsent
 	// A role that may only write still learns the type.
-	if readErr != nil && (kind == "" || checksFields || !hasErrorCode(readErr, "denied")) {
+	if readErr != nil && (kind == "" || checksFields || !adminclient.HasCode(readErr, "denied")) {
 		return readErr
 	}
 	body, err := encodeValue(input, kind)
@@ -136,7 +138,7 @@ func (c *tablePutCmd) put(ctx context.Context, input []byte) error {
 	}
 	_, err = c.call(ctx, http.MethodPut, query, body, header, nil)
 	switch {
-	case !hasErrorCode(err, "condition_failed"):
+	case !adminclient.HasCode(err, "condition_failed"):
 		return explainWriteError(err)
 	case c.IfAbsent:
 		return fmt.Errorf("the key %q exists: nothing was written", c.Name)

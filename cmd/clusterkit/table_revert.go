@@ -9,14 +9,15 @@ import (
 	"os"
 	"slices"
 
+	"github.com/skshohagmiah/clusterkit/internal/adminclient"
+	"github.com/skshohagmiah/clusterkit/internal/backup"
 	"github.com/skshohagmiah/clusterkit/internal/backup/revert"
-	"github.com/skshohagmiah/clusterkit/internal/topology"
 	"github.com/skshohagmiah/clusterkit/replica/tablebackup"
 )
 
 // tableRevertCmd takes back listed changes. Package revert makes the decisions.
 type tableRevertCmd struct {
-	batchClient
+	apiClient
 	File string `arg:"" type:"existingfile" help:"File with lines of \"clusterkit table changes\", or - for standard input."`
 
 	DryRun  bool `help:"Make all checks and report what would be reverted, but change nothing."`
@@ -44,7 +45,8 @@ func (c *tableRevertCmd) Run(e *env) error {
 	if err != nil {
 		return err
 	}
-	clusterID, err := c.pinCluster(e.ctx)
+	client := c.batch()
+	clusterID, err := client.PinCluster(e.ctx)
 	if err != nil {
 		return err
 	}
@@ -52,7 +54,7 @@ func (c *tableRevertCmd) Run(e *env) error {
 		return fmt.Errorf("the changes are from cluster %s, and this is cluster %s: check --addr, "+
 			"or pass --by-value if this cluster was restored from that one", other, clusterID)
 	}
-	if err := c.revert(e, input); err != nil {
+	if err := c.revert(e, client, input); err != nil {
 		return err
 	}
 	return c.report(e, input.Changes)
@@ -75,10 +77,9 @@ func (c *tableRevertCmd) readInput(e *env) (_ *revert.Input, err error) {
 }
 
 // revert sets the outcomes of the changes.
-func (c *tableRevertCmd) revert(e *env, input *revert.Input) error {
+func (c *tableRevertCmd) revert(e *env, client *adminclient.Batch, input *revert.Input) error {
 	progress := e.startProgress()
 	defer progress.clear()
-	c.headerTimeout = importTimeout
 	read, written := 0, 0
 	options := revert.Options{Partial: c.Partial, ByValue: c.ByValue, DryRun: c.DryRun, Now: e.now()}
 	err := revert.Run(input, options, func(request *tablebackup.RevertRequest) (tablebackup.RevertResponse, error) {
@@ -87,11 +88,7 @@ func (c *tableRevertCmd) revert(e *env, input *revert.Input) error {
 		for _, write := range request.Writes {
 			written += len(write)
 		}
-		var response struct {
-			Revert tablebackup.RevertResponse `json:"revert"`
-		}
-		err := c.post(e.ctx, "backup", map[string]any{"store": topology.TableStore, "revert": request}, &response)
-		return response.Revert, err
+		return backup.SendRevert(e.ctx, client, request)
 	})
 	switch {
 	case err == nil:

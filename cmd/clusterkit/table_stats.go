@@ -18,7 +18,7 @@ func (a apiClient) getTableReport(ctx context.Context) (report tableapi.TableRep
 		return report, err
 	}
 	if report.Tables == nil {
-		return report, a.notAPIError(a.Addr.base.JoinPath("tables"), unexpectedJSON)
+		return report, a.unexpectedJSON("tables")
 	}
 	return report, nil
 }

@@ -6,6 +6,7 @@ import (
 	"net/http"
 	"net/url"
 
+	"github.com/skshohagmiah/clusterkit/internal/adminclient"
 	"github.com/skshohagmiah/clusterkit/internal/util/wakeup"
 )
 
@@ -41,16 +42,16 @@ func (c *tableWatchCmd) Run(e *env) error {
 	}
 	printer := &entryPrinter{tableWatchCmd: c, env: e}
 	for {
-		err := c.streamFrom(e.ctx, c.keysURL(query), printer.cursor, printer.handleHeader, printer.handleEvent)
+		err := c.connect().StreamFrom(e.ctx, c.keysURL(query), printer.cursor, printer.handleHeader, printer.handleEvent)
 		switch {
 		case e.ctx.Err() != nil:
 			return nil // an interrupt is the normal way to stop
 		case printer.err != nil:
 			return printer.err
-		case !printer.receivedEvent || (isAPIError(err) && !isTemporary(err)):
+		case !printer.receivedEvent || (adminclient.IsResponse(err) && !isTemporary(err)):
 			return err
 		case !printer.disconnectReported:
-			safePrintf(e.stderr, "lost the connection to %s (%v): retrying every second\n", c.Addr.base.Host, err)
+			safePrintf(e.stderr, "lost the connection to %s (%v): retrying every second\n", c.Addr.Base.Host, err)
 			printer.disconnectReported = true
 		}
 		if !wakeup.Sleep(e.ctx, reconnectInterval) {
@@ -61,8 +62,8 @@ func (c *tableWatchCmd) Run(e *env) error {
 
 // isTemporary reports whether a node has returned an error that waiting can fix.
 func isTemporary(err error) bool {
-	return hasErrorCode(err, "unavailable") || hasErrorCode(err, "overloaded") ||
-		hasErrorCode(err, "not_ready") || hasErrorCode(err, "too_many_streams")
+	return adminclient.HasCode(err, "unavailable") || adminclient.HasCode(err, "overloaded") ||
+		adminclient.HasCode(err, "not_ready") || adminclient.HasCode(err, "too_many_streams")
 }
 
 // entryPrinter prints the events of a table watch, and keeps its state across connections.
@@ -79,7 +80,7 @@ type entryPrinter struct {
 
 func (p *entryPrinter) handleHeader(header http.Header) { p.kind = valueTypeOf(header) }
 
-func (p *entryPrinter) handleEvent(event serverEvent) error {
+func (p *entryPrinter) handleEvent(event adminclient.Event) error {
 	p.err = p.apply(event)
 	p.receivedEvent = true
 	p.disconnectReported = false
@@ -87,16 +88,16 @@ func (p *entryPrinter) handleEvent(event serverEvent) error {
 }
 
 // apply prints one event and advances the cursor. It ignores unknown event types.
-func (p *entryPrinter) apply(event serverEvent) error {
-	if event.id != "" || event.name == "resync" {
-		p.cursor = event.id
+func (p *entryPrinter) apply(event adminclient.Event) error {
+	if event.ID != "" || event.Name == "resync" {
+		p.cursor = event.ID
 	}
 	visible := p.listed || !p.ChangesOnly
-	switch event.name {
+	switch event.Name {
 	case "put", "delete", "expire":
 		p.listed = p.listed || p.Name != "" // The listing of one key is its first event.
 		var entry tableEntry
-		if err := json.Unmarshal(event.data, &entry); err != nil {
+		if err := json.Unmarshal(event.Data, &entry); err != nil {
 			return errEventFormat
 		}
 		if visible {
@@ -110,8 +111,8 @@ func (p *entryPrinter) apply(event serverEvent) error {
 		p.listed = true
 		return p.printEvent(event, nil)
 	case "failure":
-		failure := new(apiError)
-		if err := json.Unmarshal(event.data, failure); err != nil {
+		failure := new(adminclient.Error)
+		if err := json.Unmarshal(event.Data, failure); err != nil {
 			return errEventFormat
 		}
 		if !isTemporary(failure) {
@@ -123,21 +124,21 @@ func (p *entryPrinter) apply(event serverEvent) error {
 }
 
 // printEvent prints one line. entry is nil for an event without a key.
-func (p *entryPrinter) printEvent(event serverEvent, entry *tableEntry) error {
+func (p *entryPrinter) printEvent(event adminclient.Event, entry *tableEntry) error {
 	if p.wantsJSON() {
 		return printJSONLine(p.env.stdout, struct {
 			Event string `json:"event"`
 			*tableEntry
-		}{event.name, entry})
+		}{event.Name, entry})
 	}
 	at := p.env.now().Format("15:04:05.000")
 	switch {
 	case entry == nil:
-		safePrintf(p.env.stdout, "%s %s\n", at, event.name)
-	case event.name == "put":
-		safePrintf(p.env.stdout, "%s %-6s %s\t%s\n", at, event.name, entry.formatKey(), entry.formatValue(p.kind))
+		safePrintf(p.env.stdout, "%s %s\n", at, event.Name)
+	case event.Name == "put":
+		safePrintf(p.env.stdout, "%s %-6s %s\t%s\n", at, event.Name, entry.formatKey(), entry.formatValue(p.kind))
 	default:
-		safePrintf(p.env.stdout, "%s %-6s %s\n", at, event.name, entry.formatKey())
+		safePrintf(p.env.stdout, "%s %-6s %s\n", at, event.Name, entry.formatKey())
 	}
 	return nil
 }

@@ -10,6 +10,7 @@ import (
 	"net/http"
 	"time"
 
+	"github.com/skshohagmiah/clusterkit/internal/adminclient"
 	"github.com/skshohagmiah/clusterkit/internal/topology"
 	"github.com/skshohagmiah/clusterkit/replica/tableapi"
 )
@@ -65,17 +66,17 @@ func (c *verifyCmd) Run(e *env) error {
 func (c *verifyCmd) verify(ctx context.Context, onProgress func(tableapi.VerifyReport)) (tableapi.VerifyReport, error) {
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
-	resp, err := c.send(ctx, http.MethodPost, c.Addr.base.JoinPath("verify"), nil, nil)
+	resp, err := c.connect().Send(ctx, http.MethodPost, c.Addr.Base.JoinPath("verify"), nil, nil)
 	if err != nil {
 		return tableapi.VerifyReport{}, err
 	}
 	defer func() { _ = resp.Body.Close() }()
 	if contentType := resp.Header.Get("Content-Type"); contentType != "application/x-ndjson" {
-		return tableapi.VerifyReport{}, c.notAPIError(resp.Request.URL, fmt.Sprintf("content type %q", contentType))
+		return tableapi.VerifyReport{}, adminclient.NotAPIError(resp.Request.URL, fmt.Sprintf("content type %q", contentType))
 	}
-	idle := time.AfterFunc(streamIdleTimeout, func() { cancel(errStreamIdle) })
+	idle := time.AfterFunc(adminclient.StreamIdleTimeout, func() { cancel(adminclient.ErrStreamIdle) })
 	defer idle.Stop()
-	decoder := json.NewDecoder(io.LimitReader(resp.Body, maxResponseBytes))
+	decoder := json.NewDecoder(io.LimitReader(resp.Body, adminclient.MaxResponseBytes))
 	for {
 		var report tableapi.VerifyReport
 		if err := decoder.Decode(&report); err != nil {
@@ -86,7 +87,7 @@ func (c *verifyCmd) verify(ctx context.Context, onProgress func(tableapi.VerifyR
 		if report.Done {
 			return report, nil
 		}
-		idle.Reset(streamIdleTimeout)
+		idle.Reset(adminclient.StreamIdleTimeout)
 		onProgress(report)
 	}
 }

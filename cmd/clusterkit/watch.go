@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/skshohagmiah/clusterkit/http/httpjson"
+	"github.com/skshohagmiah/clusterkit/internal/adminclient"
 	"github.com/skshohagmiah/clusterkit/internal/util/wakeup"
 )
 
@@ -37,14 +38,14 @@ var errEventFormat = errors.New("unexpected event format: use a clusterkit comma
 func (c *watchCmd) Run(e *env) error {
 	printer := &changePrinter{out: e.stdout, now: e.now}
 	for {
-		err := c.streamEvents(e.ctx, printer.lastEventID, printer.handleEvent)
+		err := c.connect().StreamEvents(e.ctx, printer.lastEventID, printer.handleEvent)
 		switch {
 		case e.ctx.Err() != nil:
 			return nil // an interrupt is the normal way to stop
 		case !printer.receivedEvent || errors.Is(err, errEventFormat):
 			return err
 		case !printer.disconnectReported:
-			safePrintf(e.stderr, "lost the connection to %s (%v): retrying every second\n", c.Addr.base.Host, err)
+			safePrintf(e.stderr, "lost the connection to %s (%v): retrying every second\n", c.Addr.Base.Host, err)
 			printer.disconnectReported = true
 		}
 		if !wakeup.Sleep(e.ctx, reconnectInterval) {
@@ -78,33 +79,33 @@ func (p *changePrinter) printLine(version uint64, format string, args ...any) {
 }
 
 // handleEvent prints one event. It ignores unknown event types.
-func (p *changePrinter) handleEvent(e serverEvent) error {
+func (p *changePrinter) handleEvent(e adminclient.Event) error {
 	p.disconnectReported = false
-	switch e.name {
+	switch e.Name {
 	case "topology":
 		var t httpjson.TopologyEvent
-		if err := json.Unmarshal(e.data, &t); err != nil || t.Version == 0 {
+		if err := json.Unmarshal(e.Data, &t); err != nil || t.Version == 0 {
 			return errEventFormat
 		}
-		if t.Snapshot || e.id != p.lastEventID {
+		if t.Snapshot || e.ID != p.lastEventID {
 			p.printTopology(t)
 		}
-		p.lastEventID = e.id
+		p.lastEventID = e.ID
 	case "compacted":
 		var compacted httpjson.CompactedEvent
-		if err := json.Unmarshal(e.data, &compacted); err != nil || compacted.From == 0 {
+		if err := json.Unmarshal(e.Data, &compacted); err != nil || compacted.From == 0 {
 			return errEventFormat
 		}
 		p.printLine(compacted.Version, "history since v%d was compacted: showing the current state", compacted.From)
 	case "failover":
 		var f httpjson.Failover
-		if err := json.Unmarshal(e.data, &f); err != nil || f.Version == 0 {
+		if err := json.Unmarshal(e.Data, &f); err != nil || f.Version == 0 {
 			return errEventFormat
 		}
 		p.printFailover(f)
 	case "leader":
 		var leader httpjson.LeaderEvent
-		if err := json.Unmarshal(e.data, &leader); err != nil {
+		if err := json.Unmarshal(e.Data, &leader); err != nil {
 			return errEventFormat
 		}
 		if p.receivedEvent && leader.LeaderID == p.leader && leader.Term == p.term {

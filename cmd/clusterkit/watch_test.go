@@ -1,22 +1,18 @@
 package main
 
 import (
-	"bufio"
 	"bytes"
 	"context"
 	"errors"
 	"fmt"
-	"io"
-	"net"
 	"net/http"
 	"net/http/httptest"
-	"net/url"
 	"strings"
 	"sync"
 	"testing"
 	"time"
 
-	"github.com/skshohagmiah/clusterkit/internal/testutil/bubble"
+	"github.com/skshohagmiah/clusterkit/internal/adminclient"
 )
 
 func fixedNow() time.Time { return time.Date(2026, 1, 2, 3, 4, 5, 6e6, time.UTC) }
@@ -42,7 +38,7 @@ func TestChangePrinter_PrintsOneLinePerChange(t *testing.T) {
 	t.Parallel()
 	var out bytes.Buffer
 	printer := &changePrinter{out: &out, now: fixedNow}
-	for _, e := range []serverEvent{
+	for _, e := range []adminclient.Event{
 		{"7", "topology", []byte(initialSnapshot)},
 		{"", "leader", []byte(`{"leader_id":"a","term":2}`)},
 		{"8", "topology", []byte(failoverEvent)},
@@ -82,32 +78,8 @@ func TestChangePrinter_PrintsOneLinePerChange(t *testing.T) {
 	if printer.lastEventID != "12" {
 		t.Errorf("lastEventID = %q, want 12", printer.lastEventID)
 	}
-	if err := printer.handleEvent(serverEvent{"13", "topology", []byte(`[]`)}); !errors.Is(err, errEventFormat) {
+	if err := printer.handleEvent(adminclient.Event{"13", "topology", []byte(`[]`)}); !errors.Is(err, errEventFormat) {
 		t.Errorf("malformed event: got %v, want errEventFormat", err)
-	}
-}
-
-func TestReadEvents_ParsesServerSentEvents(t *testing.T) {
-	t.Parallel()
-	var got []string
-	lineCount := 0
-	err := readEvents(strings.NewReader("retry: 1000\n\n: hello\nid: 7\nevent: a\ndata: 1\ndata:2\n\nevent: "+
-		"no data\n\ndata: x\n\ndata: cut"),
-		func() { lineCount++ }, func(e serverEvent) error {
-			got = append(got, fmt.Sprintf("%s|%s|%s", e.id, e.name, e.data))
-			return nil
-		})
-	if !errors.Is(err, io.ErrUnexpectedEOF) || lineCount != 13 {
-		t.Errorf("got %v after %d lines, want io.ErrUnexpectedEOF after 13", err, lineCount)
-	}
-	const want = "7|a|1\n2 ||x"
-	if s := strings.Join(got, " "); s != want {
-		t.Errorf("events = %q, want %q", s, want)
-	}
-	stop := errors.New("stop")
-	if err := readEvents(strings.NewReader("data: 1\n\n"), func() {},
-		func(serverEvent) error { return stop }); !errors.Is(err, stop) {
-		t.Errorf("got %v, want the error of the callback", err)
 	}
 }
 
@@ -174,63 +146,5 @@ func TestWatch_ResumesAfterDisconnect(t *testing.T) {
 	}
 	if strings.Contains(out.String(), "v8 b") || strings.Count(out.String(), "prod:") != 1 {
 		t.Errorf("output repeats unchanged state:\n%s", out.String())
-	}
-}
-
-// newPipeClient returns a client that connects through net.Pipe. serve handles the server end of each connection.
-func newPipeClient(t *testing.T, serve func(net.Conn)) apiClient {
-	u, err := url.Parse("http://node:8080")
-	if err != nil {
-		t.Fatal(err)
-	}
-	return apiClient{Addr: address{base: u}, dial: func(context.Context, string, string) (net.Conn, error) {
-		clientEnd, serverEnd := net.Pipe()
-		go serve(serverEnd)
-		return clientEnd, nil
-	}}
-}
-
-// Requests must time out if a node accepts the connection and then hangs.
-func TestAPIClient_TimesOutOnHungNode(t *testing.T) {
-	hang := func(c net.Conn) { _, _ = io.Copy(io.Discard, c) }
-	get := func(a apiClient, ctx context.Context) error { return a.get(ctx, "nodes", nil, new(any)) }
-	stream := func(a apiClient, ctx context.Context) error { return a.streamEvents(ctx, "", nil) }
-	tests := map[string]struct {
-		serve   func(net.Conn)
-		request func(apiClient, context.Context) error
-		timeout time.Duration
-		want    string
-	}{
-		"no response": {hang, get, responseTimeout, "cannot be reached"},
-		"partial response": {func(c net.Conn) {
-			_, _ = http.ReadRequest(bufio.NewReader(c))
-			_, _ = io.WriteString(c, "HTTP/1.1 200 OK\r\nContent-Type: application/json\r\nContent-Length: 9\r\n\r\n{")
-			hang(c)
-		}, get, responseTimeout, "read response"},
-		"no stream response": {hang, stream, responseTimeout, "cannot be reached"},
-		"idle stream": {func(c net.Conn) {
-			_, _ = http.ReadRequest(bufio.NewReader(c))
-			_, _ = io.WriteString(c, "HTTP/1.1 200 OK\r\nContent-Type: text/event-stream\r\n\r\n")
-			for range 3 { // each heartbeat resets the idle timeout
-				time.Sleep(streamIdleTimeout - time.Second)
-				_, _ = io.WriteString(c, ": still here\n\n")
-			}
-			hang(c)
-		}, stream, 4 * streamIdleTimeout, errStreamIdle.Error()},
-	}
-	for name, tt := range tests {
-		t.Run(name, func(t *testing.T) {
-			t.Parallel()
-			bubble.Test(t, func(t *testing.T) {
-				start := time.Now()
-				err := tt.request(newPipeClient(t, tt.serve), t.Context())
-				if err == nil || !strings.Contains(err.Error(), tt.want) {
-					t.Errorf("got %v, want %q", err, tt.want)
-				}
-				if d := time.Since(start); d > tt.timeout || d < tt.timeout/2 {
-					t.Errorf("timed out after %v, want between %v and %v", d, tt.timeout/2, tt.timeout)
-				}
-			})
-		})
 	}
 }

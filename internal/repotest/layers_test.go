@@ -34,6 +34,7 @@ var layers = []layer{
 	{name: "programs and optional features", avoids: "internal/node", rows: []string{
 		"cmd/clusterkit/...  adapters/...",
 		"internal/backup/...",
+		"internal/adminclient",
 		"replica/lock  replica/statemachine",
 		"replica  cache  store  statefulset  workload", // A program with only caches does not link pebble.
 		"internal/pod  internal/storebackup",
@@ -150,7 +151,7 @@ var owners = []owner{
 		"bench/...  examples/..."},
 	{"github.com/maypok86/otter/...", "cache"},
 	{"github.com/prometheus/client_golang/prometheus", "..."}, // Its types are part of the public API.
-	{"github.com/prometheus/client_golang/...", "http  cmd/clusterkit  bench/...  examples/..."},
+	{"github.com/prometheus/client_golang/...", "http  internal/backup  bench/...  examples/..."},
 
 	// These belong to the application. The first two register handlers on its default mux.
 	{"expvar  net/http/pprof  go.opentelemetry.io/otel/sdk/...", "bench/...  examples/..."},

@@ -9,7 +9,7 @@ func TestIsFrozen(t *testing.T) {
 		"gossip/testdata/v18-hello.golden":                     true,
 		"raftstore/fsm/testdata/log/v13/split":                 true,
 		"raftstore/internal/disk/testdata/identity-12.json":    true,
-		"cmd/clusterkit/testdata/backup_v2.golden":             true,
+		"internal/backup/testdata/backup_v2.golden":            true,
 		"replica/internal/wal/testdata/version1.golden":        true,
 		"cmd/clusterkit/testdata/releases/0.1.0/crash.tar.zst": true,
 		"ring/testdata/vectors.json":                           true,

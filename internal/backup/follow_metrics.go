@@ -1,4 +1,4 @@
-package main
+package backup
 
 import (
 	"fmt"
@@ -13,6 +13,12 @@ import (
 	"github.com/prometheus/client_golang/prometheus/promhttp"
 
 	"github.com/skshohagmiah/clusterkit/internal/backup/archive"
+)
+
+// The limits of a request for the metrics.
+const (
+	scrapeTimeout        = 10 * time.Second
+	maxScrapeHeaderBytes = 64 << 10
 )
 
 // archiverMetrics are the metrics of "backup --follow". The ages grow by themselves, so they also show an archiver that
@@ -70,7 +76,7 @@ func (m *archiverMetrics) serve(addr string) (stop func(), _ error) {
 	mux := http.NewServeMux()
 	mux.Handle("GET /metrics", promhttp.HandlerFor(m.registry, promhttp.HandlerOpts{}))
 	server := &http.Server{
-		Handler: mux, ReadTimeout: responseTimeout, WriteTimeout: responseTimeout, MaxHeaderBytes: maxErrorBytes,
+		Handler: mux, ReadTimeout: scrapeTimeout, WriteTimeout: scrapeTimeout, MaxHeaderBytes: maxScrapeHeaderBytes,
 	}
 	var serving sync.WaitGroup
 	serving.Go(func() { _ = server.Serve(listener) }) // If it fails, the alert for a missing metric fires.

@@ -1,4 +1,4 @@
-package main
+package backup
 
 // This file restores a moment of an archive. It merges the archive's files into an ordinary backup, and restores that.
 
@@ -9,51 +9,29 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"os"
 	"sync"
+	"time"
 
 	"golang.org/x/sync/errgroup"
 
+	"github.com/skshohagmiah/clusterkit/internal/adminclient"
 	"github.com/skshohagmiah/clusterkit/internal/backup/archive"
 	"github.com/skshohagmiah/clusterkit/internal/topology"
 	"github.com/skshohagmiah/clusterkit/replica/tablebackup"
 )
 
-func isDirectory(path string) bool {
-	info, err := os.Stat(path)
-	return path != "-" && err == nil && info.IsDir()
-}
-
-// openArchive is archive.Open with an error for a file.
-func openArchive(dir string) (*archive.Index, error) {
-	if _, err := os.Stat(dir); (err == nil || dir == "-") && !isDirectory(dir) {
-		return nil, fmt.Errorf(`%s is a single backup, which has only one moment: give the directory of `+
-			`"clusterkit backup --follow"`, dir)
-	}
-	return archive.Open(dir)
-}
-
-func (c *restoreCmd) restoreMoment(e *env) error {
-	if !c.At.isSet() {
-		return fmt.Errorf(`%s is a directory, so the moment is missing: pass --at '10m ago', --at latest, or a time `+
-			`that "clusterkit verify-backup" lists`, c.File)
-	}
-	index, err := openArchive(c.File)
+// PrepareMoment is Prepare for a moment of an archive. It needs room for the whole backup in a temporary file.
+func PrepareMoment(
+	ctx context.Context, client *adminclient.Batch, index *archive.Index, at time.Time, options RestoreOptions,
+) (*Restoration, error) {
+	moment, err := index.Moment(ctx, at, options.Tables)
 	if err != nil {
-		return err
-	}
-	at, err := c.At.resolve(e.now(), index.End)
-	if err != nil {
-		return err
-	}
-	moment, err := index.Moment(e.ctx, at, c.Table)
-	if err != nil {
-		return err
+		return nil, err
 	}
 	defer moment.Close()
-	for _, name := range c.Table {
+	for _, name := range options.Tables {
 		if !moment.HasTable(name) {
-			return fmt.Errorf("the cluster had no table %q at %s: check the name and the time",
+			return nil, fmt.Errorf("the cluster had no table %q at %s: check the name and the time",
 				name, archive.FormatTime(moment.Time))
 		}
 	}
@@ -62,22 +40,22 @@ func (c *restoreCmd) restoreMoment(e *env) error {
 	var merging sync.WaitGroup
 	var mergeErr error
 	merging.Go(func() {
-		mergeErr = writeMoment(output, index, moment, len(c.Table) == 0)
+		mergeErr = writeMoment(output, index, moment, len(options.Tables) == 0)
 		_ = output.CloseWithError(mergeErr) // It always returns nil.
 	})
-	err = c.restoreStream(e, merged, moment)
+	restoration, err := prepare(ctx, client, merged, moment, options)
 	_ = merged.Close() // as above
 	merging.Wait()
-	if errors.Is(mergeErr, io.ErrClosedPipe) {
-		return err
+	if err != nil && mergeErr != nil && !errors.Is(mergeErr, io.ErrClosedPipe) {
+		return nil, mergeErr // The restore has only seen a truncated backup.
 	}
-	return cmp.Or(mergeErr, err) // After a failed merge, the restore has only seen a truncated backup.
+	return restoration, err
 }
 
 // writeMoment writes the backup of a moment. It has the header of the full backup, and its store if withStore is set.
 func writeMoment(out io.Writer, index *archive.Index, moment *archive.Moment, withStore bool) error {
-	var file *backupWriter
-	start := func(header backupHeader) (err error) {
+	var file *Writer
+	start := func(header Header) (err error) {
 		if file != nil { // The full backup is the first source.
 			return nil
 		}
@@ -85,10 +63,10 @@ func writeMoment(out io.Writer, index *archive.Index, moment *archive.Moment, wi
 		if !withStore {
 			header.Store = nil
 		}
-		file, err = newBackupWriter(out, header)
+		file, err = NewWriter(out, header)
 		return err
 	}
-	copyStore := func(chunk backupChunk) error {
+	copyStore := func(chunk Chunk) error {
 		if !withStore {
 			return nil
 		}
@@ -99,7 +77,7 @@ func writeMoment(out io.Writer, index *archive.Index, moment *archive.Moment, wi
 		if err != nil {
 			return err
 		}
-		return file.Add(backupChunk{Store: topology.TableStore, Data: data})
+		return file.Add(Chunk{Store: topology.TableStore, Data: data})
 	})
 	if err != nil {
 		return err
@@ -110,11 +88,11 @@ func writeMoment(out io.Writer, index *archive.Index, moment *archive.Moment, wi
 // sourceReader returns the reader for the backup files of an archive. It passes their headers to onHeader, and the
 // chunks that are not those of tables to onOther.
 func sourceReader(
-	index *archive.Index, onHeader func(backupHeader) error, onOther func(backupChunk) error,
+	index *archive.Index, onHeader func(Header) error, onOther func(Chunk) error,
 ) archive.SourceReader {
 	return func(source archive.Source, visit func(*tablebackup.Chunk) error) error {
 		return index.ReadSource(source, func(file io.Reader) error {
-			header, lines, err := readBackupHeader(file)
+			header, lines, err := readHeader(file)
 			if err != nil {
 				return err
 			}
@@ -124,7 +102,7 @@ func sourceReader(
 			// Decoding a chunk takes about as long as merging it, so the next one is decoded meanwhile.
 			visits, failed := errgroup.WithContext(context.Background())
 			visits.SetLimit(1)
-			_, err = readBackupChunks(lines, len(header.Data), func(chunk backupChunk) error {
+			_, err = readChunks(lines, len(header.Data), func(chunk Chunk) error {
 				next := func() error { return onOther(chunk) }
 				if chunk.Store == topology.TableStore {
 					tables, err := tablebackup.Parse(chunk.Data)
@@ -143,26 +121,5 @@ func sourceReader(
 			})
 			return cmp.Or(visits.Wait(), err)
 		})
-	}
-}
-
-// since returns the time after which the restore has no write, for a message.
-func (r *restoration) since() string {
-	if r.moment == nil {
-		return "the backup"
-	}
-	return archive.FormatTime(r.moment.Time)
-}
-
-// printFullBackupNote says what the restore of a moment takes from an earlier time.
-func (r *restoration) printFullBackupNote(out io.Writer) {
-	if r.moment == nil || !r.isFull() {
-		return
-	}
-	began := archive.FormatTime(r.moment.FullBackup.Began)
-	safePrintf(out, "The settings and the custom data are from the full backup of %s.\n", began)
-	if r.hasStore() {
-		safePrintf(out, "The store is only in the full backups, so it loses every write since %s. "+
-			"With --table, it stays as it is.\n", began)
 	}
 }

@@ -1,4 +1,4 @@
-package main
+package backup
 
 // This file backs up a store of package store. store/export.go has the side of the nodes.
 
@@ -13,6 +13,7 @@ import (
 	"net/http"
 	"time"
 
+	"github.com/skshohagmiah/clusterkit/internal/adminclient"
 	"github.com/skshohagmiah/clusterkit/internal/storebackup"
 	"github.com/skshohagmiah/clusterkit/internal/util/textcheck"
 )
@@ -20,25 +21,26 @@ import (
 const storeExportPath = "backup/store/export"
 
 // findStore returns what the backup of a store must agree with, or nil if the node does not use package store.
-func (c *batchClient) findStore(ctx context.Context) (source *storebackup.Source, err error) {
-	if err = c.post(ctx, storeExportPath, storebackup.ExportRequest{}, &source); hasErrorCode(err, "not_found") {
+func findStore(ctx context.Context, c *adminclient.Batch) (source *storebackup.Source, err error) {
+	err = c.Post(ctx, storeExportPath, storebackup.ExportRequest{}, &source)
+	if adminclient.HasCode(err, "not_found") {
 		return nil, nil
 	}
 	return source, err
 }
 
 // exportStore calls add for each chunk of a store. It starts a partition again if its export fails.
-func (c *batchClient) exportStore(ctx context.Context, source *storebackup.Source, add func(backupChunk) error) error {
+func (x *exporter) exportStore(ctx context.Context, source *storebackup.Source, add func(Chunk) error) error {
 	for partition := range source.Partitions {
 		var addErr error
 		attempt := -1
-		err := c.retry(ctx, func(ctx context.Context) error {
+		err := x.client.Retry(ctx, func(ctx context.Context) error {
 			attempt++
 			request := storebackup.ExportRequest{Source: source, Partition: partition}
-			return c.exportPartition(ctx, request, func(piece storebackup.Piece) bool {
+			return x.exportPartition(ctx, request, func(piece storebackup.Piece) bool {
 				piece.Attempt = attempt
 				data, _ := json.Marshal(piece) // It has only numbers and bytes.
-				addErr = add(backupChunk{Store: storebackup.Name, Data: data})
+				addErr = add(Chunk{Store: storebackup.Name, Data: data})
 				return addErr == nil
 			})
 		})
@@ -50,19 +52,19 @@ func (c *batchClient) exportStore(ctx context.Context, source *storebackup.Sourc
 }
 
 // exportPartition yields the pieces of one call of Save, until the last one or until yield returns false.
-func (a apiClient) exportPartition(
+func (x *exporter) exportPartition(
 	ctx context.Context, request storebackup.ExportRequest, yield func(storebackup.Piece) bool,
 ) error {
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
 	body, _ := json.Marshal(request) // It has only numbers and strings.
-	resp, err := a.send(ctx, http.MethodPost, a.Addr.base.JoinPath(storeExportPath), bytes.NewReader(body),
-		http.Header{"Content-Type": {"application/json"}})
+	resp, err := x.client.Send(ctx, http.MethodPost, x.client.Addr.Base.JoinPath(storeExportPath),
+		bytes.NewReader(body), http.Header{"Content-Type": {"application/json"}})
 	if err != nil {
 		return err
 	}
 	defer func() { _ = resp.Body.Close() }()
-	lines := json.NewDecoder(idleReader{from: resp.Body, onIdle: func() { cancel(errStreamIdle) }})
+	lines := json.NewDecoder(idleReader{from: resp.Body, onIdle: func() { cancel(adminclient.ErrStreamIdle) }})
 	for {
 		var line storebackup.ExportLine
 		if err := lines.Decode(&line); err != nil {
@@ -77,19 +79,19 @@ func (a apiClient) exportPartition(
 	}
 }
 
-// idleReader calls onIdle when one read takes streamIdleTimeout.
+// idleReader calls onIdle when one read takes adminclient.StreamIdleTimeout.
 type idleReader struct {
 	from   io.Reader
 	onIdle func()
 }
 
 func (r idleReader) Read(b []byte) (int, error) {
-	defer time.AfterFunc(streamIdleTimeout, r.onIdle).Stop()
+	defer time.AfterFunc(adminclient.StreamIdleTimeout, r.onIdle).Stop()
 	return r.from.Read(b)
 }
 
 // parsePiece decodes a chunk of the store.
-func parsePiece(chunk backupChunk) (piece storebackup.Piece, err error) {
+func parsePiece(chunk Chunk) (piece storebackup.Piece, err error) {
 	if err := json.Unmarshal(chunk.Data, &piece); err != nil {
 		return piece, fmt.Errorf("a piece of its store is unreadable: %w", err)
 	}

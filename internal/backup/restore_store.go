@@ -1,69 +1,69 @@
-package main
+package backup
 
 // This file restores a store of package store. store/restore.go describes the procedure.
 
 import (
 	"context"
 	"fmt"
-	"io"
 	"time"
 
+	"github.com/skshohagmiah/clusterkit/internal/adminclient"
 	"github.com/skshohagmiah/clusterkit/internal/storebackup"
 )
 
 const (
 	// maxIdlePasses is how many passes over the file in a row may restore no partition of the store.
 	maxIdlePasses = 5
-	// blockedTimeout is how long a restore waits for a partition that lacks its minimum of replicas. By default, the
+	// BlockedTimeout is how long a restore waits for a partition that lacks its minimum of replicas. By default, the
 	// cluster replaces a node after half of that.
-	blockedTimeout = 2 * time.Minute
+	BlockedTimeout = 2 * time.Minute
 )
 
-// hasStore reports whether the restore replaces the store.
-func (r *restoration) hasStore() bool { return r.isFull() && r.backup.header.Store != nil }
+// HasStore reports whether the restore replaces the store.
+func (r *Restoration) HasStore() bool { return r.IsFull() && r.Header.Store != nil }
 
 // postStore sends one step of the store's restore, unless there is none.
-func (r *restoration) postStore(ctx context.Context, request storebackup.RestoreRequest) (storebackup.State, error) {
-	if !r.hasStore() {
+func (r *Restoration) postStore(ctx context.Context, request storebackup.RestoreRequest) (storebackup.State, error) {
+	if !r.HasStore() {
 		return "", nil
 	}
-	request.ID, request.Layout = r.plan.ID(), *r.backup.header.Store
+	request.ID, request.Layout = r.Plan.ID(), *r.Header.Store
 	var response storebackup.RestoreResponse
-	if err := r.post(ctx, "backup/store", request, &response); err != nil {
+	if err := r.client.Post(ctx, "backup/store", request, &response); err != nil {
 		return "", err
 	}
-	r.result.Version = max(r.result.Version, response.Version)
+	r.Result.Version = max(r.Result.Version, response.Version)
 	return response.State, nil
 }
 
 // checkStore returns an error unless the cluster can take the store of the backup. If the backup has none, it adds a
 // note about that of the cluster.
-func (r *restoration) checkStore(ctx context.Context) error {
-	if r.hasStore() {
+func (r *Restoration) checkStore(ctx context.Context) error {
+	if r.HasStore() {
 		_, err := r.postStore(ctx, storebackup.RestoreRequest{
-			Step: storebackup.StepCheck, Overwrite: r.Overwrite, ClusterID: r.backup.header.ClusterID,
+			Step: storebackup.StepCheck, Overwrite: r.options.Overwrite, ClusterID: r.Header.ClusterID,
 		})
 		return err
 	}
-	source, err := r.findStore(ctx)
-	if isRestoring := hasErrorCode(err, "conflict"); source != nil || isRestoring {
-		r.notes = append(r.notes, "The backup has no store, so the store of this cluster stays as it is.")
+	source, err := findStore(ctx, r.client)
+	if isRestoring := adminclient.HasCode(err, "conflict"); source != nil || isRestoring {
+		r.Notes = append(r.Notes, "The backup has no store, so the store of this cluster stays as it is.")
 	}
 	return nil // Only the note depends on it.
 }
 
 // writeStore restores every partition. Each pass over the file sends those that are not restored yet. One pass is
 // enough unless a primary changes.
-func (r *restoration) writeStore(e *env, file io.ReadSeeker) error {
-	if !r.hasStore() {
+func (r *Restoration) writeStore(ctx context.Context) error {
+	if !r.HasStore() {
 		return nil
 	}
-	states := make([]storebackup.State, r.backup.header.Store.Partitions)
+	states := make([]storebackup.State, r.Header.Store.Partitions)
 	for remaining, idlePasses := len(states), 0; remaining > 0; {
-		if err := r.loadPartitions(e, file, states); err != nil {
+		if err := r.loadPartitions(ctx, states); err != nil {
 			return err
 		}
-		missing, err := r.awaitCopies(e, states)
+		missing, err := r.awaitCopies(ctx, states)
 		if err != nil {
 			return err
 		}
@@ -78,39 +78,37 @@ func (r *restoration) writeStore(e *env, file io.ReadSeeker) error {
 
 // loadPartitions sends the partitions that are not restored, and updates their states. It waits for each Load, so that
 // a node needs room for only one partition. The followers copy in the meantime.
-func (r *restoration) loadPartitions(e *env, file io.ReadSeeker, states []storebackup.State) error {
-	return r.readChunks(e, file, storebackup.Name, func(chunk backupChunk) error {
+func (r *Restoration) loadPartitions(ctx context.Context, states []storebackup.State) error {
+	return r.readAgain(ctx, storebackup.Name, func(chunk Chunk) error {
 		piece, err := parsePiece(chunk)
 		if err != nil || piece.Partition < 0 || piece.Partition >= len(states) {
-			return fmt.Errorf("%s has changed during the restore", r.File)
+			return r.fileChanged()
 		}
 		state := &states[piece.Partition]
 		isDue := *state == storebackup.StateReceiving || (piece.Offset == 0 && *state != storebackup.StateRestored)
-		if !isDue || !r.backup.store.Counts(piece) {
+		if !isDue || !r.Store.Counts(piece) {
 			return nil
 		}
-		*state, err = r.postStore(e.ctx, storebackup.RestoreRequest{Step: storebackup.StepWrite, Piece: piece})
+		*state, err = r.postStore(ctx, storebackup.RestoreRequest{Step: storebackup.StepWrite, Piece: piece})
 		for err == nil && *state == storebackup.StateLoading {
-			*state, err = r.awaitState(e.ctx, piece.Partition, *state)
+			*state, err = r.awaitState(ctx, piece.Partition, *state)
 		}
 		return err
 	})
 }
 
 // awaitCopies waits for the followers of each partition, and returns the number of those that must be sent again.
-func (r *restoration) awaitCopies(e *env, states []storebackup.State) (missing int, err error) {
-	progress := e.startProgress()
-	defer progress.clear()
+func (r *Restoration) awaitCopies(ctx context.Context, states []storebackup.State) (missing int, err error) {
 	for partition := range states {
 		state, lastUnblocked := &states[partition], time.Now()
 		for *state == storebackup.StateCopying || *state == storebackup.StateBlocked {
-			progress.update("the followers have copied %d of %d partitions", partition, len(states))
-			if *state, err = r.awaitState(e.ctx, partition, *state); err != nil {
+			r.options.Progress.report(Copying, int64(partition), int64(len(states)))
+			if *state, err = r.awaitState(ctx, partition, *state); err != nil {
 				return 0, err
 			}
 			if *state != storebackup.StateBlocked {
 				lastUnblocked = time.Now()
-			} else if time.Since(lastUnblocked) > blockedTimeout {
+			} else if time.Since(lastUnblocked) > BlockedTimeout {
 				return 0, fmt.Errorf(`too few replicas of partition-%d can copy it: see "clusterkit status"`, partition)
 			}
 		}
@@ -121,7 +119,7 @@ func (r *restoration) awaitCopies(e *env, states []storebackup.State) (missing i
 	return missing, nil
 }
 
-func (r *restoration) awaitState(ctx context.Context, index int, seen storebackup.State) (storebackup.State, error) {
+func (r *Restoration) awaitState(ctx context.Context, index int, seen storebackup.State) (storebackup.State, error) {
 	return r.postStore(ctx, storebackup.RestoreRequest{
 		Step: storebackup.StepAwait, Piece: storebackup.Piece{Partition: index}, State: seen,
 	})

@@ -1,4 +1,4 @@
-package main
+package backup
 
 // This file writes and reads the files of "clusterkit backup".
 //
@@ -25,20 +25,20 @@ import (
 	"github.com/skshohagmiah/clusterkit/internal/version"
 )
 
-// backupFormat is the version that the CLI writes, and the only one that it reads.
-const backupFormat = 2
+// fileFormat is the version that the CLI writes, and the only one that it reads.
+const fileFormat = 2
 
 var (
-	// errBackupDamaged means that a file is truncated, corrupt or not a backup.
-	errBackupDamaged = errors.New("the backup is truncated or corrupt")
-	// errBackupUnsupported means that a file has a version that this build cannot restore.
-	errBackupUnsupported = errors.New("this build cannot restore the backup")
+	// ErrDamaged means that a file is truncated, corrupt or not a backup.
+	ErrDamaged = errors.New("the backup is truncated or corrupt")
+	// ErrUnsupported means that a file has a version that this build cannot restore.
+	ErrUnsupported = errors.New("this build cannot restore the backup")
 )
 
-// backupHeader is the first value in a file. It omits nodes, partition assignments and Raft state, so
+// Header is the first value in a file. It omits nodes, partition assignments and Raft state, so
 // that the backup can be restored into any cluster.
-type backupHeader struct {
-	Format    int                  `json:"format"` // set by newBackupWriter
+type Header struct {
+	Format    int                  `json:"format"` // set by NewWriter
 	ClusterID string               `json:"cluster_id"`
 	Version   uint64               `json:"version"` // topology version
 	Created   time.Time            `json:"created"` // when the backup began
@@ -54,40 +54,40 @@ type backupHeader struct {
 	OnlyPartitions []int `json:"only_partitions,omitempty"`
 }
 
-// backupChunk is one page of the data of the tables and state machines, or one piece of the store.
-type backupChunk struct {
+// Chunk is one page of the data of the tables and state machines, or one piece of the store.
+type Chunk struct {
 	Store string          `json:"store"`
 	Data  json.RawMessage `json:"data"`
 }
 
-type backupTrailer struct {
+type trailer struct {
 	Keys   int    `json:"keys"`
 	Chunks int    `json:"chunks"`
 	SHA256 string `json:"sha256"`
 }
 
-// A backupWriter writes one file. It is not safe for concurrent use.
-type backupWriter struct {
+// A Writer writes one file. It is not safe for concurrent use.
+type Writer struct {
 	out     io.Writer // also writes to sum
 	encoder *json.Encoder
 	sum     hash.Hash
-	trailer backupTrailer
+	trailer trailer
 }
 
-// newBackupWriter writes header to w, and returns a backupWriter for the rest of the file.
-func newBackupWriter(w io.Writer, header backupHeader) (*backupWriter, error) {
-	header.Format = backupFormat
+// NewWriter writes header to w, and returns a Writer for the rest of the file.
+func NewWriter(w io.Writer, header Header) (*Writer, error) {
+	header.Format = fileFormat
 	sum := sha256.New()
 	out := io.MultiWriter(w, sum)
 	encoder := json.NewEncoder(out)
 	if err := encoder.Encode(header); err != nil {
 		return nil, err
 	}
-	return &backupWriter{out: out, encoder: encoder, sum: sum, trailer: backupTrailer{Keys: len(header.Data)}}, nil
+	return &Writer{out: out, encoder: encoder, sum: sum, trailer: trailer{Keys: len(header.Data)}}, nil
 }
 
 // Add writes one chunk, whose data must be valid JSON.
-func (w *backupWriter) Add(chunk backupChunk) error {
+func (w *Writer) Add(chunk Chunk) error {
 	w.trailer.Chunks++
 	if bytes.IndexByte(chunk.Data, '\n') >= 0 {
 		return w.encoder.Encode(chunk) // It puts the data on one line, but is slow.
@@ -97,39 +97,39 @@ func (w *backupWriter) Add(chunk backupChunk) error {
 	return err
 }
 
-// Finish writes the trailer. readBackup refuses a file without it, so do not call Finish after an error.
-func (w *backupWriter) Finish() error {
+// Finish writes the trailer. Read refuses a file without it, so do not call Finish after an error.
+func (w *Writer) Finish() error {
 	w.trailer.SHA256 = hex.EncodeToString(w.sum.Sum(nil))
-	return w.encoder.Encode(map[string]backupTrailer{"end": w.trailer})
+	return w.encoder.Encode(map[string]trailer{"end": w.trailer})
 }
 
-// maxBackupLineBytes limits the memory of readBackup. The longest valid line is
+// maxLineBytes limits the memory of Read. The longest valid line is
 // a header with all custom data in base64.
-const maxBackupLineBytes = 4*topology.MaxDataBytes + 16<<20
+const maxLineBytes = 4*topology.MaxDataBytes + 16<<20
 
-// readBackup makes one pass over a file, and returns its header and its checksum in hexadecimal. It calls onChunk for
+// Read makes one pass over a file, and returns its header and its checksum in hexadecimal. It calls onChunk for
 // each chunk, before it has verified the file, and stops at the first error. It holds one chunk in memory at a time.
-// The file may be compressed with gzip. An invalid file results in errBackupDamaged or errBackupUnsupported.
-func readBackup(file io.Reader, onChunk func(backupChunk) error) (header backupHeader, checksum string, err error) {
-	header, lines, err := readBackupHeader(file)
+// The file may be compressed with gzip. An invalid file results in ErrDamaged or ErrUnsupported.
+func Read(file io.Reader, onChunk func(Chunk) error) (header Header, checksum string, err error) {
+	header, lines, err := readHeader(file)
 	if err != nil {
 		return header, "", err
 	}
-	checksum, err = readBackupChunks(lines, len(header.Data), onChunk)
+	checksum, err = readChunks(lines, len(header.Data), onChunk)
 	return header, checksum, err
 }
 
-// readBackupHeader is the first half of readBackup, and readBackupChunks is the second.
-func readBackupHeader(file io.Reader) (header backupHeader, lines *bufio.Scanner, err error) {
+// readHeader is the first half of Read, and readChunks is the second.
+func readHeader(file io.Reader) (header Header, lines *bufio.Scanner, err error) {
 	if file, err = decompress(file); err != nil {
 		return header, nil, notBackup(err)
 	}
 	lines = bufio.NewScanner(file)
-	lines.Buffer(nil, maxBackupLineBytes)
+	lines.Buffer(nil, maxLineBytes)
 	if !lines.Scan() {
 		return header, nil, notBackup(cmp.Or(lines.Err(), io.EOF))
 	}
-	header, err = parseBackupHeader(lines.Bytes())
+	header, err = parseHeader(lines.Bytes())
 	return header, lines, err
 }
 
@@ -149,83 +149,83 @@ func decompress(file io.Reader) (io.Reader, error) {
 	return gzip.NewReader(buffered)
 }
 
-func parseBackupHeader(data []byte) (backupHeader, error) {
+func parseHeader(data []byte) (Header, error) {
 	var versioned struct {
 		Format int `json:"format"`
 	}
 	if err := json.Unmarshal(data, &versioned); err != nil {
-		return backupHeader{}, notBackup(err)
+		return Header{}, notBackup(err)
 	}
-	if versioned.Format != 0 && versioned.Format != backupFormat {
-		refusal := version.Only(backupFormat).Check("it has format version", versioned.Format)
-		return backupHeader{}, fmt.Errorf("%w: %w", errBackupUnsupported, refusal)
+	if versioned.Format != 0 && versioned.Format != fileFormat {
+		refusal := version.Only(fileFormat).Check("it has format version", versioned.Format)
+		return Header{}, fmt.Errorf("%w: %w", ErrUnsupported, refusal)
 	}
-	var header backupHeader
+	var header Header
 	if err := json.Unmarshal(data, &header); err != nil {
-		return backupHeader{}, notBackup(err)
+		return Header{}, notBackup(err)
 	}
 	if header.ClusterID == "" {
-		return backupHeader{}, notBackup(errors.New("cluster_id is missing"))
+		return Header{}, notBackup(errors.New("cluster_id is missing"))
 	}
 	if header.Format == 0 {
-		return backupHeader{}, notBackup(errors.New("it has no format version"))
+		return Header{}, notBackup(errors.New("it has no format version"))
 	}
 	return header, nil
 }
 
-// readBackupChunks reads the lines after the current one, which is the header.
-func readBackupChunks(lines *bufio.Scanner, keys int, onChunk func(backupChunk) error) (checksum string, err error) {
+// readChunks reads the lines after the current one, which is the header.
+func readChunks(lines *bufio.Scanner, keys int, onChunk func(Chunk) error) (checksum string, err error) {
 	sum := sha256.New()
 	hashLine := func() {
 		sum.Write(lines.Bytes())
 		sum.Write([]byte{'\n'})
 	}
 	hashLine()
-	found := backupTrailer{Keys: keys}
+	found := trailer{Keys: keys}
 	for lines.Scan() {
 		var record struct {
-			backupChunk
-			End *backupTrailer `json:"end"`
+			Chunk
+			End *trailer `json:"end"`
 		}
 		if err := json.Unmarshal(lines.Bytes(), &record); err != nil {
-			return "", damagedBackup("line %d: %v", found.Chunks+2, cmp.Or(lines.Err(), err))
+			return "", damaged("line %d: %v", found.Chunks+2, cmp.Or(lines.Err(), err))
 		}
 		if record.End != nil {
 			found.SHA256 = hex.EncodeToString(sum.Sum(nil))
-			return found.SHA256, checkBackupEnd(lines, *record.End, found)
+			return found.SHA256, checkEnd(lines, *record.End, found)
 		}
 		hashLine()
 		found.Chunks++
-		if err := onChunk(record.backupChunk); err != nil {
+		if err := onChunk(record.Chunk); err != nil {
 			return "", err
 		}
 	}
-	return "", damagedBackup("it ends after %d chunks without a trailer (%v)",
+	return "", damaged("it ends after %d chunks without a trailer (%v)",
 		found.Chunks, cmp.Or(lines.Err(), io.EOF))
 }
 
-func checkBackupEnd(lines *bufio.Scanner, want, found backupTrailer) error {
+func checkEnd(lines *bufio.Scanner, want, found trailer) error {
 	if found.Keys != want.Keys || found.Chunks != want.Chunks {
-		return damagedBackup("it has %d keys and %d chunks instead of %d and %d",
+		return damaged("it has %d keys and %d chunks instead of %d and %d",
 			found.Keys, found.Chunks, want.Keys, want.Chunks)
 	}
 	if found.SHA256 != want.SHA256 {
-		return damagedBackup("its checksum does not match")
+		return damaged("its checksum does not match")
 	}
 	if lines.Scan() {
-		return damagedBackup("it continues after its trailer")
+		return damaged("it continues after its trailer")
 	}
 	if err := lines.Err(); err != nil { // gzip has a checksum of its own at the very end.
-		return damagedBackup("its end is unreadable (%v)", err)
+		return damaged("its end is unreadable (%v)", err)
 	}
 	return nil
 }
 
-func damagedBackup(format string, args ...any) error {
-	return fmt.Errorf("%w: %s: restore another copy", errBackupDamaged, fmt.Sprintf(format, args...))
+func damaged(format string, args ...any) error {
+	return fmt.Errorf("%w: %s: restore another copy", ErrDamaged, fmt.Sprintf(format, args...))
 }
 
 func notBackup(cause error) error {
 	return fmt.Errorf(`%w, or the file is not a cluster backup (%w): use the output of "clusterkit backup"`,
-		errBackupDamaged, cause)
+		ErrDamaged, cause)
 }

@@ -1,7 +1,7 @@
-package main
+package adminclient
 
 // A node holds a request for an offline partition until its own timeout, because the partition may come back. Every
-// other node would do the same, so the attempts of one request could take minutes. A batchClient therefore watches the
+// other node would do the same, so the attempts of one request could take minutes. A Batch therefore watches the
 // cluster's status while a request is slow, and gives up once an outage has lasted longer than a failover does.
 
 import (
@@ -11,6 +11,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/skshohagmiah/clusterkit/http/httpjson"
 	"github.com/skshohagmiah/clusterkit/internal/util/wakeup"
 	"github.com/skshohagmiah/clusterkit/topology"
 )
@@ -24,7 +25,7 @@ const (
 
 // awaitOutage returns an error that describes an outage, once that has lasted for outageTimeout. It returns nil when
 // ctx is done.
-func (c *batchClient) awaitOutage(ctx context.Context) error {
+func (c *Batch) awaitOutage(ctx context.Context) error {
 	var since time.Time // zero while the cluster works
 	for wakeup.Sleep(ctx, outageCheckInterval) {
 		switch outage := c.findOutage(ctx); {
@@ -41,11 +42,11 @@ func (c *batchClient) awaitOutage(ctx context.Context) error {
 
 // findOutage returns an error if partitions are offline, or if the cluster has no quorum. A node without a quorum may
 // merely be cut off, so any node that has one decides. The result is nil if no node responds.
-func (c *batchClient) findOutage(ctx context.Context) (outage error) {
-	client := c.apiClient
-	for _, client.Addr = range slices.Concat([]address{c.Addr}, c.otherAddrs) {
-		status, err := client.getStatus(ctx)
-		if err != nil {
+func (c *Batch) findOutage(ctx context.Context) (outage error) {
+	client := c.Client
+	for _, client.Addr = range slices.Concat([]Address{c.Addr}, c.OtherAddrs) {
+		var status httpjson.Status
+		if err := client.Get(ctx, "status", nil, &status); err != nil || status.ID == "" {
 			continue
 		}
 		if !status.Has(topology.ProblemNoQuorum) {

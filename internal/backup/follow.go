@@ -1,4 +1,4 @@
-package main
+package backup
 
 // This file runs the archiver, "clusterkit backup --follow". Package archive makes its decisions, and writes its files.
 
@@ -14,6 +14,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/skshohagmiah/clusterkit/internal/adminclient"
 	"github.com/skshohagmiah/clusterkit/internal/backup/archive"
 	"github.com/skshohagmiah/clusterkit/internal/topology"
 	"github.com/skshohagmiah/clusterkit/internal/util/wakeup"
@@ -43,10 +44,10 @@ const (
 
 // archiver is the state of "clusterkit backup --follow". Only its export runs concurrently with it.
 type archiver struct {
-	env    *env
-	client batchClient
+	now    func() time.Time
+	client adminclient.Batch
 	// chosenAddr is that of --addr.
-	chosenAddr address
+	chosenAddr adminclient.Address
 	writer     *archive.Writer
 	logger     *slog.Logger
 	metrics    *archiverMetrics
@@ -80,27 +81,39 @@ type runningExport struct {
 	err     error
 }
 
-// follow writes the archive until e.ctx is done. Once it has started, it survives every error.
-func (c *backupCmd) follow(e *env) error {
+// FollowOptions configure Follow. Only MetricsAddr is optional.
+type FollowOptions struct {
+	// Dir is the directory of the archive.
+	Dir string
+	// MetricsAddr is the address at which to serve /metrics.
+	MetricsAddr string
+	// Now is the clock that gives the archive its times.
+	Now    func() time.Time
+	Logger *slog.Logger
+}
+
+// Follow writes an archive until ctx is done. Once it has started, it survives every error.
+func Follow(ctx context.Context, client adminclient.Client, options FollowOptions) error {
 	a := &archiver{
-		env: e, client: c.batchClient, chosenAddr: c.Addr, metrics: newArchiverMetrics(),
-		logger: slog.New(slog.NewTextHandler(e.stderr, nil)),
+		now: options.Now, client: adminclient.Batch{Client: client}, chosenAddr: client.Addr,
+		metrics: newArchiverMetrics(), logger: options.Logger,
 	}
 	var err error
-	if a.writer, err = archive.OpenWriter(c.Follow, a.awaitCluster); err != nil {
-		if e.ctx.Err() != nil {
+	a.writer, err = archive.OpenWriter(options.Dir, func() (string, error) { return a.awaitCluster(ctx) })
+	if err != nil {
+		if ctx.Err() != nil {
 			return nil //nolint:nilerr // A signal is the regular way to stop.
 		}
 		return err
 	}
-	stopMetrics, err := a.metrics.serve(c.MetricsAddr)
+	stopMetrics, err := a.metrics.serve(options.MetricsAddr)
 	if err != nil {
 		return errors.Join(err, a.writer.Close())
 	}
 	defer stopMetrics()
-	a.logger.Info("the archiver has started", "dir", c.Follow, "cluster", a.client.clusterID)
-	for pause := time.Duration(0); wakeup.Sleep(e.ctx, pause); {
-		pause = a.runRound()
+	a.logger.Info("the archiver has started", "dir", options.Dir, "cluster", a.client.ClusterID)
+	for pause := time.Duration(0); wakeup.Sleep(ctx, pause); {
+		pause = a.runRound(ctx)
 	}
 	a.stopExport()
 	a.logger.Info("the archiver has stopped")
@@ -108,33 +121,33 @@ func (c *backupCmd) follow(e *env) error {
 }
 
 // awaitCluster returns the cluster's ID. It waits for a node, but fails if one refuses the address or the credentials.
-func (a *archiver) awaitCluster() (string, error) {
+func (a *archiver) awaitCluster(ctx context.Context) (string, error) {
 	for {
-		id, err := a.client.pinCluster(a.env.ctx)
+		id, err := a.client.PinCluster(ctx)
 		if err == nil { // The first request may need no credentials.
-			_, _, err = a.readChanges(tablebackup.ChangesRequest{})
+			_, _, err = a.readChanges(ctx, tablebackup.ChangesRequest{})
 		}
-		_, isUnreachable := errors.AsType[*unreachableError](err)
-		apiErr, hasResponded := errors.AsType[*apiError](err)
-		isTemporary := isUnreachable || (hasResponded && slices.Contains(temporaryErrorCodes, apiErr.Code))
+		_, isUnreachable := errors.AsType[*adminclient.UnreachableError](err)
+		apiErr, hasResponded := errors.AsType[*adminclient.Error](err)
+		isTemporary := isUnreachable || (hasResponded && apiErr.IsTemporary())
 		if !isTemporary {
 			a.failingSince = time.Time{}
 			return id, err
 		}
 		a.reportFailure(err)
-		if a.client.otherAddrs = nil; !wakeup.Sleep(a.env.ctx, roundInterval) {
+		if a.client.OtherAddrs = nil; !wakeup.Sleep(ctx, roundInterval) {
 			return "", err
 		}
 	}
 }
 
 // runRound reads and stores one round, and returns the pause before the next.
-func (a *archiver) runRound() time.Duration {
+func (a *archiver) runRound(ctx context.Context) time.Duration {
 	started := time.Now()
 	oldVersion := a.writer.State().Version
-	round, hasMore, err := a.storeRound()
+	round, hasMore, err := a.storeRound(ctx)
 	switch {
-	case a.env.ctx.Err() != nil:
+	case ctx.Err() != nil:
 		return 0
 	case err != nil:
 		a.reportFailure(err)
@@ -143,36 +156,36 @@ func (a *archiver) runRound() time.Duration {
 		return 0
 	case !round.IsComplete:
 		a.reportFailure(errors.New(`some partitions do not respond: see "clusterkit status"`))
-		a.client.switchNode() // This one may be cut off from them.
+		a.client.SwitchNode() // This one may be cut off from them.
 	default:
 		a.reportRecovery()
 		a.checkFiles()
-		a.startExport()
+		a.startExport(ctx)
 	}
 	if round.Version != oldVersion {
-		a.refreshAddresses()
+		a.refreshAddresses(ctx)
 	}
 	return roundInterval - time.Since(started)
 }
 
 // storeRound asks for the next changes, and appends them. hasMore means that the next round is due now.
-func (a *archiver) storeRound() (round archive.Round, hasMore bool, err error) {
+func (a *archiver) storeRound(ctx context.Context) (round archive.Round, hasMore bool, err error) {
 	state := a.writer.State()
 	response := archive.Response{Exported: a.finishedExport()}
 	started := time.Now()
-	page, changes, err := a.readChanges(state.Request())
+	page, changes, err := a.readChanges(ctx, state.Request())
 	if err != nil {
-		a.client.switchNode()
+		a.client.SwitchNode()
 		return round, false, err
 	}
 	// Round(0) removes the monotonic clock, which would hide a step of the wall clock.
-	ended, end := time.Now(), a.env.now().Round(0).UTC()
+	ended, end := time.Now(), a.now().Round(0).UTC()
 	response.Changes, response.Revision = changes, page.Revision
 	response.Start, response.End = end.Add(-ended.Sub(started)), end
 	if !a.lastEnd.IsZero() {
 		response.ClockStep = end.Sub(a.lastEnd) - ended.Sub(a.lastEndElapsed)
 	}
-	response.Store = a.identifyStore(page)
+	response.Store = a.identifyStore(ctx, page)
 	if round, err = state.NextRound(response); err != nil {
 		return round, false, err
 	}
@@ -194,14 +207,16 @@ func (a *archiver) storeRound() (round archive.Round, hasMore bool, err error) {
 }
 
 // readChanges makes one request for changes. A cluster without tables has none, but may have a store.
-func (a *archiver) readChanges(request tablebackup.ChangesRequest) (page exportPage, _ tablebackup.Changes, err error) {
-	client := a.client.apiClient
-	if a.failingSince.IsZero() && len(a.client.otherAddrs) > 0 {
-		client.headerTimeout = firstRoundTimeout
+func (a *archiver) readChanges(
+	ctx context.Context, request tablebackup.ChangesRequest,
+) (page exportPage, _ tablebackup.Changes, err error) {
+	client := a.client.Client
+	if a.failingSince.IsZero() && len(a.client.OtherAddrs) > 0 {
+		client.HeaderTimeout = firstRoundTimeout
 	}
-	err = client.post(a.env.ctx, "backup/export", map[string]string{"from": request.Cursor()}, &page)
-	if hasErrorCode(err, "no_tables") && request.Version == 0 {
-		if err = client.post(a.env.ctx, "backup/export", map[string]string{"from": ""}, &page); page.Store == "" {
+	err = client.Post(ctx, "backup/export", map[string]string{"from": request.Cursor()}, &page)
+	if adminclient.HasCode(err, "no_tables") && request.Version == 0 {
+		if err = client.Post(ctx, "backup/export", map[string]string{"from": ""}, &page); page.Store == "" {
 			return page, tablebackup.Changes{}, err
 		}
 		err = errors.New("the cluster has just got its first table")
@@ -217,18 +232,18 @@ func (a *archiver) readChanges(request tablebackup.ChangesRequest) (page exportP
 }
 
 // refreshAddresses learns of new nodes, because a long-running command may outlive all that it has known.
-func (a *archiver) refreshAddresses() {
-	if len(a.client.otherAddrs) == 0 && a.client.Addr == a.chosenAddr {
+func (a *archiver) refreshAddresses(ctx context.Context) {
+	if len(a.client.OtherAddrs) == 0 && a.client.Addr == a.chosenAddr {
 		return // --addr is that of a load balancer or a tunnel.
 	}
-	ctx, cancel := context.WithTimeout(a.env.ctx, roundInterval)
+	ctx, cancel := context.WithTimeout(ctx, roundInterval)
 	defer cancel()
-	fresh := batchClient{apiClient: a.client.apiClient}
-	if _, err := fresh.pinCluster(ctx); err != nil || len(fresh.otherAddrs) == 0 {
+	fresh := adminclient.Batch{Client: a.client.Client}
+	if _, err := fresh.PinCluster(ctx); err != nil || len(fresh.OtherAddrs) == 0 {
 		return
 	}
 	if fresh.Addr != a.chosenAddr {
-		fresh.otherAddrs = append(fresh.otherAddrs, a.chosenAddr)
+		fresh.OtherAddrs = append(fresh.OtherAddrs, a.chosenAddr)
 	}
 	a.client = fresh
 }
@@ -246,7 +261,7 @@ func (a *archiver) checkFiles() {
 }
 
 // startExport starts the export that the archive needs, unless one runs. The last round must be complete.
-func (a *archiver) startExport() {
+func (a *archiver) startExport(ctx context.Context) {
 	state := a.writer.State()
 	needed := state.NeededExport()
 	if a.lostFile != nil {
@@ -255,24 +270,28 @@ func (a *archiver) startExport() {
 	if needed == nil || a.export != nil || time.Now().Before(a.nextExport) {
 		return
 	}
-	command := &backupCmd{batchClient: batchClient{apiClient: a.client.apiClient}}
-	write := command.writeBackup
+	x := &exporter{client: &adminclient.Batch{Client: a.client.Client}, now: a.now}
+	write := func(ctx context.Context) error {
+		_, err := x.writeBackup(ctx)
+		return err
+	}
 	if needed.IsFull() {
 		a.logger.Info("a full backup has started")
 	} else {
 		a.logger.Info("an export of the partitions with a gap has started", "partitions", needed.Partitions)
-		command.otherAddrs = slices.Clone(a.client.otherAddrs)
+		x.client.OtherAddrs = slices.Clone(a.client.OtherAddrs)
 		selection := tablebackup.Selection{Partitions: needed.Partitions, Count: len(state.Partitions)}
-		write = func(e *env) error { return command.writePartitions(e, selection) }
+		write = func(ctx context.Context) error { return x.writePartitions(ctx, selection) }
 	}
-	ctx, cancel := context.WithCancel(a.env.ctx)
+	ctx, cancel := context.WithCancel(ctx)
 	export := &runningExport{cancel: cancel, done: make(chan struct{})}
 	export.running.Go(func() {
 		defer close(export.done)
 		var incomplete error
 		export.source, export.err = a.writer.Export(*needed, func(out io.Writer) error {
-			err := write(&env{ctx: ctx, stdout: out, stderr: io.Discard, now: a.env.now})
-			if errors.Is(err, errBackupIncomplete) {
+			x.out = out
+			err := write(ctx)
+			if errors.Is(err, ErrIncomplete) {
 				incomplete, err = err, nil
 			}
 			return err
@@ -377,15 +396,15 @@ func (a *archiver) reportClock(nodeTime, now time.Time) {
 
 // identifyStore returns the value for Response.Store. It asks a node only if the topology has changed. It also says
 // once that the archive lacks the changes of the program's own store.
-func (a *archiver) identifyStore(page exportPage) string {
+func (a *archiver) identifyStore(ctx context.Context, page exportPage) string {
 	if !page.OmitsOwnStore || page.Version == a.storeVersion {
 		return a.store
 	}
-	ctx, cancel := context.WithTimeout(a.env.ctx, roundInterval)
+	ctx, cancel := context.WithTimeout(ctx, roundInterval)
 	defer cancel()
-	client := batchClient{apiClient: a.client.apiClient}
-	client.minVersion = page.Version
-	source, err := client.findStore(ctx)
+	client := &adminclient.Batch{Client: a.client.Client}
+	client.MinVersion = page.Version
+	source, err := findStore(ctx, client)
 	if err != nil {
 		return a.store // The next round asks again.
 	}

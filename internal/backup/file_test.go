@@ -1,4 +1,4 @@
-package main
+package backup
 
 import (
 	"compress/gzip"
@@ -14,16 +14,16 @@ import (
 	"github.com/skshohagmiah/clusterkit/internal/version"
 )
 
-var sampleChunks = []backupChunk{
+var sampleChunks = []Chunk{
 	{"replica", json.RawMessage(`{"n":1}`)},
 	{"replica", json.RawMessage(`{"n":2}`)},
 	{"other", json.RawMessage(`"x"`)},
 }
 
-func encodeBackup(t *testing.T, chunks []backupChunk) string {
+func encodeBackup(t *testing.T, chunks []Chunk) string {
 	t.Helper()
 	var file strings.Builder
-	w, err := newBackupWriter(&file, backupHeader{ClusterID: "c", Data: map[string][]byte{"flag": {0, 255}}})
+	w, err := NewWriter(&file, Header{ClusterID: "c", Data: map[string][]byte{"flag": {0, 255}}})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -38,17 +38,17 @@ func encodeBackup(t *testing.T, chunks []backupChunk) string {
 	return file.String()
 }
 
-func decodeBackup(t *testing.T, file string) (header backupHeader, chunks []backupChunk, err error) {
+func decodeBackup(t *testing.T, file string) (header Header, chunks []Chunk, err error) {
 	t.Helper()
-	header, _, err = readBackup(strings.NewReader(file), func(c backupChunk) error {
+	header, _, err = Read(strings.NewReader(file), func(c Chunk) error {
 		chunks = append(chunks, c)
 		return nil
 	})
 	return header, chunks, err
 }
 
-func TestReadBackup_ReturnsWhatWasWritten(t *testing.T) {
-	for _, want := range [][]backupChunk{nil, sampleChunks} {
+func TestRead_ReturnsWhatWasWritten(t *testing.T) {
+	for _, want := range [][]Chunk{nil, sampleChunks} {
 		header, chunks, err := decodeBackup(t, encodeBackup(t, want))
 		if err != nil || string(header.Data["flag"]) != "\x00\xff" || !reflect.DeepEqual(chunks, want) {
 			t.Errorf("got %+v, %s, %v", header, chunks, err)
@@ -56,14 +56,14 @@ func TestReadBackup_ReturnsWhatWasWritten(t *testing.T) {
 	}
 }
 
-func TestBackupFile_MatchesTheGoldenFile(t *testing.T) {
+func TestFile_MatchesTheGoldenFile(t *testing.T) {
 	file := golden.Format(t, "testdata/backup_v2.golden", []byte(encodeBackup(t, sampleChunks)))
 	if _, chunks, err := decodeBackup(t, string(file)); err != nil || !reflect.DeepEqual(chunks, sampleChunks) {
 		t.Errorf("got %s, %v", chunks, err)
 	}
 }
 
-func TestReadBackup_RefusesEveryDamage(t *testing.T) {
+func TestRead_RefusesEveryDamage(t *testing.T) {
 	file := encodeBackup(t, sampleChunks)
 	lines := strings.SplitAfter(strings.TrimSuffix(file, "\n"), "\n")
 	files := []string{file + file, lines[0] + lines[2] + lines[1] + lines[3] + lines[4]}
@@ -78,9 +78,9 @@ func TestReadBackup_RefusesEveryDamage(t *testing.T) {
 			strings.Join(slices.Concat(lines[:i+1], lines[i:]), ""))
 	}
 	for _, file := range files {
-		want := errBackupDamaged
+		want := ErrDamaged
 		if strings.HasPrefix(file, `{"format":3`) { // A flipped bit has made it look like a file of a later release.
-			want = errBackupUnsupported
+			want = ErrUnsupported
 		}
 		if _, _, err := decodeBackup(t, file); !errors.Is(err, want) {
 			t.Errorf("got %v, want %v for:\n%s", err, want, file)
@@ -93,33 +93,35 @@ func compress(t *testing.T, content string) string {
 	var file strings.Builder
 	w := gzip.NewWriter(&file)
 	_, err := io.WriteString(w, content)
-	mustSucceed(t, errors.Join(err, w.Close()))
+	if err := errors.Join(err, w.Close()); err != nil {
+		t.Fatal(err)
+	}
 	return file.String()
 }
 
-func TestReadBackup_ReadsGzipUnlessItIsDamaged(t *testing.T) {
+func TestRead_ReadsGzipUnlessItIsDamaged(t *testing.T) {
 	file := compress(t, encodeBackup(t, sampleChunks))
 	if _, chunks, err := decodeBackup(t, file); err != nil || !reflect.DeepEqual(chunks, sampleChunks) {
 		t.Errorf("got %s, %v", chunks, err)
 	}
 	for i := range len(file) {
-		if _, _, err := decodeBackup(t, file[:i]); !errors.Is(err, errBackupDamaged) {
-			t.Errorf("got %v for %d of %d bytes, want errBackupDamaged", err, i, len(file))
+		if _, _, err := decodeBackup(t, file[:i]); !errors.Is(err, ErrDamaged) {
+			t.Errorf("got %v for %d of %d bytes, want ErrDamaged", err, i, len(file))
 		}
 	}
 }
 
-func TestReadBackup_RefusesUnknownVersion(t *testing.T) {
+func TestRead_RefusesUnknownVersion(t *testing.T) {
 	want := version.Only(2).Refusal("format version", 3)
 	_, _, err := decodeBackup(t, `{"format":3,"data":[]}`)
-	if !errors.Is(err, errBackupUnsupported) || !strings.Contains(err.Error(), want) {
-		t.Errorf("got %v, want errBackupUnsupported with %q", err, want)
+	if !errors.Is(err, ErrUnsupported) || !strings.Contains(err.Error(), want) {
+		t.Errorf("got %v, want ErrUnsupported with %q", err, want)
 	}
 }
 
-func TestReadBackup_RefusesFileWithoutVersion(t *testing.T) {
+func TestRead_RefusesFileWithoutVersion(t *testing.T) {
 	_, _, err := decodeBackup(t, `{"cluster_id":"c"}`)
-	if !errors.Is(err, errBackupDamaged) || !strings.Contains(err.Error(), "no format version") {
-		t.Errorf("got %v, want errBackupDamaged because of the missing version", err)
+	if !errors.Is(err, ErrDamaged) || !strings.Contains(err.Error(), "no format version") {
+		t.Errorf("got %v, want ErrDamaged because of the missing version", err)
 	}
 }

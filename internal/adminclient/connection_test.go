@@ -1,4 +1,4 @@
-package main
+package adminclient
 
 import (
 	"net"
@@ -25,10 +25,7 @@ func TestHTTPClient_ClosesItsConnectionBeforeTheNode(t *testing.T) {
 	server.Start()
 	defer server.Close()
 
-	client, err := apiClient{}.newHTTPClient()
-	if err != nil {
-		t.Fatal(err)
-	}
+	client := Client{}.newHTTPClient(nil)
 	req, err := http.NewRequestWithContext(t.Context(), http.MethodGet, server.URL, nil)
 	if err != nil {
 		t.Fatal(err)

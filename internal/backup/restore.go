@@ -1,0 +1,164 @@
+package backup
+
+// This file has the writes of a restore, in their order.
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"strings"
+
+	"github.com/skshohagmiah/clusterkit/http/httpjson"
+	"github.com/skshohagmiah/clusterkit/internal/adminclient"
+	"github.com/skshohagmiah/clusterkit/internal/backup/archive"
+	"github.com/skshohagmiah/clusterkit/internal/storebackup"
+	"github.com/skshohagmiah/clusterkit/internal/topology"
+	"github.com/skshohagmiah/clusterkit/replica/tablebackup"
+	public "github.com/skshohagmiah/clusterkit/topology"
+)
+
+// Run restores the settings, the metadata and the application's data. Its error says what to do next.
+func (r *Restoration) Run(ctx context.Context) error {
+	if err := r.write(ctx); err != nil {
+		return r.explain(err)
+	}
+	return nil
+}
+
+// Discard gives up the unfinished restore. The result may be valid despite an error.
+func Discard(ctx context.Context, client *adminclient.Batch) (result adminclient.Result, _ error) {
+	if err := client.Client.Post(ctx, "backup/discard", struct{}{}, &result); err != nil {
+		return result, err
+	}
+	client.MinVersion = result.Version
+	var status httpjson.Status
+	if err := client.Get(ctx, "status", nil, &status); err != nil {
+		return result, err
+	}
+	if status.Has(public.ProblemUnfinishedRestore) {
+		return result, errors.New(
+			"the store may be half loaded, so it still refuses all calls: restore this or another backup")
+	}
+	return result, nil
+}
+
+// explain adds to the error of write what the operator should do next.
+func (r *Restoration) explain(err error) error {
+	switch {
+	case !adminclient.HasCode(err, "conflict") && r.Moment != nil:
+		return fmt.Errorf("%w; the restore is incomplete: run the command again with --at %s",
+			err, archive.FormatTime(r.Moment.Time))
+	case !adminclient.HasCode(err, "conflict"):
+		return fmt.Errorf("%w; the restore is incomplete: run the same command again", err)
+	case r.hasStoppedStore:
+		return fmt.Errorf("%w; the store refuses all calls until this or another backup has been restored", err)
+	}
+	return err // It says what has got in the way. The same command would fail again.
+}
+
+func (r *Restoration) write(ctx context.Context) error {
+	if r.IsFull() {
+		if err := r.writeSettings(ctx); err != nil {
+			return err
+		}
+	}
+	// From here on, the cluster shows that the restore is unfinished.
+	if err := r.begin(ctx); err != nil {
+		return err
+	}
+	for _, key := range r.DataKeys {
+		if err := r.writeMetadata(ctx, key); err != nil {
+			return fmt.Errorf("key %q: %w", key, err)
+		}
+	}
+	if err := r.writeTables(ctx); err != nil {
+		return err
+	}
+	if err := r.writeStore(ctx); err != nil {
+		return err
+	}
+	if err := r.publishTables(ctx); err != nil {
+		return err
+	}
+	_, err := r.postStore(ctx, storebackup.RestoreRequest{Step: storebackup.StepFinish})
+	return err
+}
+
+// begin records the restore in the cluster. One record covers the tables and the store.
+func (r *Restoration) begin(ctx context.Context) (err error) {
+	if len(r.Plan.Tables) > 0 {
+		err = r.postTables(ctx, r.Plan.Begin())
+	} else {
+		_, err = r.postStore(ctx, storebackup.RestoreRequest{Step: storebackup.StepBegin})
+	}
+	if err == nil && r.HasStore() {
+		r.hasStoppedStore, r.client.MinVersion = true, r.Result.Version
+	}
+	return err
+}
+
+func (r *Restoration) publishTables(ctx context.Context) error {
+	for {
+		err := r.postTables(ctx, r.Plan.Publish())
+		if err == nil || !strings.Contains(err.Error(), tablebackup.StillOpening) {
+			return err
+		}
+		r.options.Progress.report(Opening, 0, 0)
+	}
+}
+
+func (r *Restoration) writeTables(ctx context.Context) error {
+	if len(r.Plan.Tables) == 0 {
+		return nil
+	}
+	return r.readAgain(ctx, topology.TableStore, func(c Chunk) error { return r.writeChunk(ctx, c) })
+}
+
+// readAgain reads the verified file again, and calls send for the chunks of one store.
+func (r *Restoration) readAgain(ctx context.Context, store string, send func(Chunk) error) error {
+	if _, err := r.file.Seek(0, io.SeekStart); err != nil {
+		return err
+	}
+	var done int64
+	_, checksum, err := Read(r.file, func(chunk Chunk) error {
+		r.options.Progress.report(Restoring, done, max(r.bytes, 1))
+		done += int64(len(chunk.Data))
+		if chunk.Store != store {
+			return ctx.Err()
+		}
+		return cmp.Or(send(chunk), ctx.Err())
+	})
+	if err != nil {
+		return err
+	}
+	if checksum != r.Checksum {
+		return r.fileChanged()
+	}
+	return nil
+}
+
+func (r *Restoration) writeChunk(ctx context.Context, chunk Chunk) error {
+	exported, err := tablebackup.Parse(chunk.Data)
+	if err != nil {
+		return err
+	}
+	request, items, err := r.Plan.Convert(exported)
+	if err != nil || items == 0 {
+		return err
+	}
+	return r.postTables(ctx, request)
+}
+
+// postTables sends a request of the plan, unless the plan has no tables.
+func (r *Restoration) postTables(ctx context.Context, request *tablebackup.Chunk) error {
+	if len(r.Plan.Tables) == 0 {
+		return nil
+	}
+	return r.client.Post(ctx, "backup", map[string]any{"store": topology.TableStore, "data": request}, &r.Result)
+}
+
+func (r *Restoration) fileChanged() error {
+	return fmt.Errorf("%s has changed during the restore", r.options.Name)
+}

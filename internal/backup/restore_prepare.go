@@ -1,0 +1,215 @@
+package backup
+
+// This file makes the checks of a restore. It changes nothing in the cluster.
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"io"
+	"os"
+	"slices"
+
+	"github.com/skshohagmiah/clusterkit/http/httpjson"
+	"github.com/skshohagmiah/clusterkit/internal/adminclient"
+	"github.com/skshohagmiah/clusterkit/internal/backup/archive"
+	"github.com/skshohagmiah/clusterkit/internal/topology"
+	"github.com/skshohagmiah/clusterkit/replica/tableapi"
+	"github.com/skshohagmiah/clusterkit/replica/tablebackup"
+	public "github.com/skshohagmiah/clusterkit/topology"
+)
+
+// RestoreOptions select what a restore writes.
+type RestoreOptions struct {
+	// Tables, unless it is empty, limits the restore to these tables and state machines. As renames the only one.
+	Tables []string
+	As     string
+	// Overwrite replaces data that is in use.
+	Overwrite bool
+	// Partial includes the state machines that are incomplete in the backup.
+	Partial bool
+	// Name stands for the backup in errors.
+	Name     string
+	Progress Progress
+}
+
+// Restoration is a restore that has passed its checks. It is not safe for concurrent use.
+type Restoration struct {
+	*Contents
+	// Moment is nil unless the backup comes from an archive.
+	Moment *archive.Moment
+	Plan   *tablebackup.Plan
+	// DataKeys are the keys of the custom data, in the order of their writes.
+	DataKeys []string
+	// Notes tell the operator what the cluster does not take from the backup. Run may add some.
+	Notes []string
+	// Result is that of the latest write.
+	Result adminclient.Result
+
+	client  *adminclient.Batch
+	options RestoreOptions
+	// file has the backup, which a restore reads several times. temporary is the same file if it is a copy, or nil.
+	file      io.ReadSeeker
+	temporary *os.File
+	// equalKeys has those of DataKeys that already have the value of the backup. It is empty with Overwrite.
+	equalKeys map[string]bool
+	// hasStoppedStore reports whether this run has made the store refuse calls.
+	hasStoppedStore bool
+}
+
+// Prepare verifies a backup, and asks the cluster whether it can take it. It copies input to a temporary file, unless
+// that is a regular file, which must then stay open. The caller must close the result.
+func Prepare(
+	ctx context.Context, client *adminclient.Batch, input io.Reader, options RestoreOptions,
+) (*Restoration, error) {
+	return prepare(ctx, client, input, nil, options)
+}
+
+func prepare(
+	ctx context.Context, client *adminclient.Batch, input io.Reader, moment *archive.Moment, options RestoreOptions,
+) (*Restoration, error) {
+	if _, err := client.PinCluster(ctx); err != nil {
+		return nil, err
+	}
+	r := &Restoration{Moment: moment, client: client, options: options, equalKeys: make(map[string]bool)}
+	err := r.verify(ctx, input)
+	if err == nil {
+		err = r.makePlan()
+	}
+	if err == nil {
+		client.HeaderTimeout = adminclient.ImportTimeout
+		err = r.check(ctx)
+	}
+	if err != nil {
+		r.Close()
+		return nil, err
+	}
+	return r, nil
+}
+
+// Close removes the temporary file.
+func (r *Restoration) Close() {
+	if r.temporary != nil {
+		_ = r.temporary.Close()
+		_ = os.Remove(r.temporary.Name())
+	}
+}
+
+// IsFull reports whether the restore includes the settings and the custom data.
+func (r *Restoration) IsFull() bool { return len(r.options.Tables) == 0 }
+
+// verify sets r.Contents and r.file.
+func (r *Restoration) verify(ctx context.Context, input io.Reader) (err error) {
+	if file, ok := input.(*os.File); ok && canReadAgain(file) {
+		r.file = file
+		r.Contents, err = Verify(ctx, file, r.options.Progress)
+		return err
+	}
+	if r.temporary, err = os.CreateTemp("", "clusterkit-restore-"); err != nil {
+		return archive.ExplainTemporaryFile(err)
+	}
+	_ = os.Remove(r.temporary.Name()) // Where that works for an open file, a killed process leaves no copy.
+	r.file = r.temporary
+	copied := &failureRecorder{Writer: r.temporary}
+	r.Contents, err = Verify(ctx, io.TeeReader(input, copied), r.options.Progress)
+	return cmp.Or(archive.ExplainTemporaryFile(copied.err), err) // The reader would blame the backup.
+}
+
+// canReadAgain reports whether a file is a regular one, and is at its start.
+func canReadAgain(file *os.File) bool {
+	info, statErr := file.Stat()
+	offset, seekErr := file.Seek(0, io.SeekCurrent)
+	return statErr == nil && seekErr == nil && info.Mode().IsRegular() && offset == 0
+}
+
+// failureRecorder remembers the first error of a writer.
+type failureRecorder struct {
+	io.Writer
+	err error
+}
+
+func (w *failureRecorder) Write(b []byte) (int, error) {
+	n, err := w.Writer.Write(b)
+	w.err = cmp.Or(w.err, err)
+	return n, err
+}
+
+// makePlan sets r.Plan.
+func (r *Restoration) makePlan() (err error) {
+	options := tablebackup.Options{
+		BackupID: r.Checksum, BackupTime: r.Header.Created, Overwrite: r.options.Overwrite, Tables: r.options.Tables,
+		As: r.options.As, Partial: r.options.Partial,
+	}
+	if r.Moment != nil { // A second run may merge other bytes, because the archive has grown.
+		options.BackupID = r.Moment.ClusterID + archive.FormatTime(r.Moment.Time)
+	}
+	if r.HasStore() {
+		options.Source = topology.StoreSource(r.Header.Store.Partitions)
+	}
+	if r.Plan, err = r.Tables.Plan(options); err != nil {
+		return err
+	}
+	if note := r.DescribeRestoring(); note != "" {
+		r.Notes = append(r.Notes, note)
+	}
+	if gaps := r.Tables.Gaps; r.options.Partial && len(gaps) > 0 {
+		r.Notes = append(r.Notes, fmt.Sprintf("The backup is incomplete: %v. Missing partitions start empty.", gaps))
+	}
+	return nil
+}
+
+// check asks the cluster whether it can take the backup. It writes nothing.
+func (r *Restoration) check(ctx context.Context) error {
+	if r.IsFull() {
+		if err := r.checkStore(ctx); err != nil {
+			return err
+		}
+	}
+	if err := r.postTables(ctx, r.Plan.Check()); err != nil {
+		return err
+	}
+	if err := r.noteUnfinished(ctx); err != nil {
+		return err
+	}
+	if err := r.compareOptions(ctx); err != nil || !r.IsFull() {
+		return err
+	}
+	return r.checkMetadata(ctx)
+}
+
+// noteUnfinished adds a note if the cluster has an unfinished restore. The node has checked that it is the same one.
+func (r *Restoration) noteUnfinished(ctx context.Context) error {
+	if len(r.Plan.Tables) == 0 && !r.HasStore() {
+		return nil
+	}
+	var status httpjson.Status
+	if err := r.client.Get(ctx, "status", nil, &status); err != nil {
+		return err
+	}
+	if status.Has(public.ProblemUnfinishedRestore) {
+		r.Notes = append(r.Notes, "An earlier run of this restore was unfinished. A new run takes its place.")
+	}
+	return nil
+}
+
+// compareOptions adds a note for each existing table that has other options than in the backup.
+func (r *Restoration) compareOptions(ctx context.Context) error {
+	if len(r.Plan.Tables) == 0 {
+		return nil
+	}
+	var report tableapi.TableReport
+	if err := r.client.Get(ctx, "tables", nil, &report); err != nil {
+		return err
+	}
+	for _, kept := range report.Tables {
+		differs := func(t tablebackup.TableSummary) bool {
+			return t.Name == kept.Name && (t.Options.TTL.Seconds() != kept.TTLSeconds ||
+				t.Options.PrimaryOnly != kept.PrimaryOnly || t.Options.WallClockTTL != kept.WallClockTTL)
+		}
+		if slices.ContainsFunc(r.Plan.Tables, differs) {
+			r.Notes = append(r.Notes, fmt.Sprintf("Table %q keeps its options, and the backup has those below. "+
+				`Use "clusterkit table alter" to change them.`, kept.Name))
+		}
+	}
+	return nil
+}
