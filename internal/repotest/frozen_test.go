@@ -13,6 +13,13 @@ import (
 	"github.com/skshohagmiah/clusterkit/internal/testutil/golden"
 )
 
+// movedFrozenFiles has the present name of each golden file that has moved with its package. Its content stays frozen.
+var movedFrozenFiles = map[string]string{
+	"cmd/clusterkit/testdata/backup_v2.golden":                "internal/backup/testdata/backup_v2.golden",
+	"cmd/clusterkit/internal/archive/testdata/v1.changes":     "internal/backup/archive/testdata/v1.changes",
+	"cmd/clusterkit/internal/revert/testdata/v1-lines.golden": "internal/backup/revert/testdata/v1-lines.golden",
+}
+
 // The test compares with the history in Git, which neither -update nor a generator can change.
 func TestFrozenFiles_NeverChangeOrDisappear(t *testing.T) {
 	t.Parallel()
@@ -23,6 +30,12 @@ func TestFrozenFiles_NeverChangeOrDisappear(t *testing.T) {
 		}
 	}
 	for name, commit := range changedFrozenFiles(t, ".", commits) {
+		if moved, ok := movedFrozenFiles[name]; ok {
+			if runGit(t, ".", "hash-object", moved) != runGit(t, ".", "rev-parse", commit+":"+name) {
+				t.Errorf("%s is released, and has changed: restore it from %.8s:%s", moved, commit, name)
+			}
+			continue
+		}
 		t.Errorf(`%s is released, and has changed or disappeared: run "git checkout %.8s -- %[1]s", `+
 			"and give a new format a new file", name, commit)
 	}
