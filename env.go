@@ -16,6 +16,7 @@ import (
 	"time"
 
 	"github.com/skshohagmiah/clusterkit/internal/config"
+	"github.com/skshohagmiah/clusterkit/internal/util/duration"
 )
 
 // OptionsFromEnv reads a node's options from environment variables, so that one binary runs on a laptop, in Compose
@@ -309,7 +310,7 @@ func parseCount(text string) (int, error) {
 }
 
 func parseDuration(text string) (time.Duration, error) {
-	d, err := time.ParseDuration(text)
+	d, err := duration.Parse(text)
 	if err != nil {
 		return 0, fmt.Errorf("%q is invalid: use a duration such as 50ms or 4s", text)
 	}

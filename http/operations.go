@@ -14,6 +14,7 @@ import (
 	"github.com/skshohagmiah/clusterkit/http/api"
 	"github.com/skshohagmiah/clusterkit/internal/topology"
 	"github.com/skshohagmiah/clusterkit/internal/transport/streams"
+	"github.com/skshohagmiah/clusterkit/internal/util/duration"
 	"github.com/skshohagmiah/clusterkit/raftstore/fsm"
 )
 
@@ -224,12 +225,12 @@ func (h *Handler) pause(r *http.Request, in struct {
 	})
 }
 
-// ParseTTL parses the ttl field with time.ParseDuration. It returns 0 if the field is omitted.
+// ParseTTL parses the ttl field with duration.Parse. It returns 0 if the field is omitted.
 func ParseTTL(text *string) (time.Duration, error) {
 	if text == nil {
 		return 0, nil
 	}
-	d, err := time.ParseDuration(*text)
+	d, err := duration.Parse(*text)
 	if err != nil || d < 0 {
 		return 0, codeInvalidParam.errorf("the field ttl is %.40q: use a duration such as 90s, 2m or 1h30m", *text)
 	}

@@ -125,7 +125,7 @@ var layers = []layer{
 		"raftstore/fsm",
 		"internal/topology  internal/outcome  http/api  replica/tableapi",
 		"topology  ring  ring/hashring",
-		"internal/version  internal/util/textcheck",
+		"internal/version  internal/util/duration  internal/util/textcheck",
 	}},
 }
 

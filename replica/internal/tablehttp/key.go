@@ -16,6 +16,7 @@ import (
 	"github.com/cespare/xxhash/v2"
 
 	"github.com/skshohagmiah/clusterkit/internal/auth/access"
+	"github.com/skshohagmiah/clusterkit/internal/util/duration"
 	"github.com/skshohagmiah/clusterkit/replica/internal/combiner"
 	"github.com/skshohagmiah/clusterkit/replica/internal/policy"
 	"github.com/skshohagmiah/clusterkit/replica/internal/protocol"
@@ -268,7 +269,7 @@ func formatTTL(ttl time.Duration) string {
 
 // setTTL applies a duration from a request.
 func setTTL(options *rawtable.WriteOptions, text string) error {
-	ttl, err := time.ParseDuration(text)
+	ttl, err := duration.Parse(text)
 	if err != nil {
 		return fmt.Errorf("%w: the TTL is %q: use a duration such as 90s", tableerr.ErrInvalid, text)
 	}
