@@ -4,6 +4,9 @@ package backup
 //
 // A file is a sequence of JSON values, one per line: a header, any number of chunks, and a trailer.
 // The trailer holds the number of metadata keys and chunks, and the SHA-256 of all preceding lines.
+//
+// Each value is an object. The reader skips any text before the first "{" of a line, because kubectl, ssh and "2>&1"
+// add messages to a file. The checksum shows whether the rest is whole.
 
 import (
 	"bufio"
@@ -19,6 +22,9 @@ import (
 	"io"
 	"time"
 
+	"golang.org/x/text/encoding/unicode"
+	"golang.org/x/text/transform"
+
 	"github.com/skshohagmiah/clusterkit/http/api"
 	"github.com/skshohagmiah/clusterkit/internal/storebackup"
 	"github.com/skshohagmiah/clusterkit/internal/topology"
@@ -33,6 +39,8 @@ var (
 	ErrDamaged = errors.New("the backup is truncated or corrupt")
 	// ErrUnsupported means that a file has a version that this build cannot restore.
 	ErrUnsupported = errors.New("this build cannot restore the backup")
+	// errSeveralBackups means that only the operator knows which backup in a file is the right one.
+	errSeveralBackups = errors.New("the file has more than one backup")
 )
 
 // Header is the first value in a file. It omits nodes, partition assignments and Raft state, so
@@ -109,7 +117,7 @@ const maxLineBytes = 4*topology.MaxDataBytes + 16<<20
 
 // Read makes one pass over a file, and returns its header and its checksum in hexadecimal. It calls onChunk for
 // each chunk, before it has verified the file, and stops at the first error. It holds one chunk in memory at a time.
-// The file may be compressed with gzip. An invalid file results in ErrDamaged or ErrUnsupported.
+// The file may be compressed with gzip, or be in UTF-16. An invalid file results in ErrDamaged or ErrUnsupported.
 func Read(file io.Reader, onChunk func(Chunk) error) (header Header, checksum string, err error) {
 	header, lines, err := readHeader(file)
 	if err != nil {
@@ -120,18 +128,48 @@ func Read(file io.Reader, onChunk func(Chunk) error) (header Header, checksum st
 }
 
 // readHeader is the first half of Read, and readChunks is the second.
-func readHeader(file io.Reader) (header Header, lines *bufio.Scanner, err error) {
+func readHeader(file io.Reader) (header Header, lines *recordScanner, err error) {
 	if file, err = decompress(file); err != nil {
 		return header, nil, notBackup(err)
 	}
-	lines = bufio.NewScanner(file)
-	lines.Buffer(nil, maxLineBytes)
-	if !lines.Scan() {
-		return header, nil, notBackup(cmp.Or(lines.Err(), io.EOF))
+	lines = &recordScanner{lines: bufio.NewScanner(transform.NewReader(file, unicode.BOMOverride(transform.Nop)))}
+	lines.lines.Buffer(nil, maxLineBytes)
+	if !lines.scan() {
+		return header, nil, notBackup(cmp.Or(lines.err(), errNoRecord))
 	}
-	header, err = parseHeader(lines.Bytes())
+	header, err = parseHeader(lines.record)
 	return header, lines, err
 }
+
+// maxSkippedLines limits the lines in a row that have no record, so that another kind of file is refused quickly.
+const maxSkippedLines = 1000
+
+var errNoRecord = errors.New("it does not begin with a line of JSON")
+
+// recordScanner reads the JSON values of a file.
+type recordScanner struct {
+	lines *bufio.Scanner
+	// record is valid until the next scan. It is in the line with this number.
+	record []byte
+	line   int
+}
+
+// scan advances to the next record. It returns false after an error, at the end, or after maxSkippedLines.
+func (s *recordScanner) scan() bool {
+	for range maxSkippedLines {
+		if !s.lines.Scan() {
+			break
+		}
+		s.line++
+		if start := bytes.IndexByte(s.lines.Bytes(), '{'); start >= 0 {
+			s.record = bytes.TrimRight(s.lines.Bytes()[start:], "\r") // Each terminal on the way has added one.
+			return true
+		}
+	}
+	return false
+}
+
+func (s *recordScanner) err() error { return s.lines.Err() }
 
 // gzipMagic begins every gzip file, and no JSON text.
 const gzipMagic = "\x1f\x8b"
@@ -174,21 +212,21 @@ func parseHeader(data []byte) (Header, error) {
 }
 
 // readChunks reads the lines after the current one, which is the header.
-func readChunks(lines *bufio.Scanner, keys int, onChunk func(Chunk) error) (checksum string, err error) {
+func readChunks(lines *recordScanner, keys int, onChunk func(Chunk) error) (checksum string, err error) {
 	sum := sha256.New()
 	hashLine := func() {
-		sum.Write(lines.Bytes())
+		sum.Write(lines.record)
 		sum.Write([]byte{'\n'})
 	}
 	hashLine()
 	found := trailer{Keys: keys}
-	for lines.Scan() {
+	for lines.scan() {
 		var record struct {
 			Chunk
 			End *trailer `json:"end"`
 		}
-		if err := json.Unmarshal(lines.Bytes(), &record); err != nil {
-			return "", damaged("line %d: %v", found.Chunks+2, cmp.Or(lines.Err(), err))
+		if err := json.Unmarshal(lines.record, &record); err != nil {
+			return "", damaged("line %d: %v", lines.line, cmp.Or(lines.err(), err))
 		}
 		if record.End != nil {
 			found.SHA256 = hex.EncodeToString(sum.Sum(nil))
@@ -201,10 +239,10 @@ func readChunks(lines *bufio.Scanner, keys int, onChunk func(Chunk) error) (chec
 		}
 	}
 	return "", damaged("it ends after %d chunks without a trailer (%v)",
-		found.Chunks, cmp.Or(lines.Err(), io.EOF))
+		found.Chunks, cmp.Or(lines.err(), io.EOF))
 }
 
-func checkEnd(lines *bufio.Scanner, want, found trailer) error {
+func checkEnd(lines *recordScanner, want, found trailer) error {
 	if found.Keys != want.Keys || found.Chunks != want.Chunks {
 		return damaged("it has %d keys and %d chunks instead of %d and %d",
 			found.Keys, found.Chunks, want.Keys, want.Chunks)
@@ -212,11 +250,16 @@ func checkEnd(lines *bufio.Scanner, want, found trailer) error {
 	if found.SHA256 != want.SHA256 {
 		return damaged("its checksum does not match")
 	}
-	if lines.Scan() {
-		return damaged("it continues after its trailer")
+	for last := lines.line; lines.scan(); {
+		if bytes.HasPrefix(lines.record, []byte(`{"format":`)) {
+			return fmt.Errorf(`%w: the first is intact and ends with line %d: split the file there, `+
+				`and write each backup with > instead of >>`, errSeveralBackups, last)
+		}
 	}
-	if err := lines.Err(); err != nil { // gzip has a checksum of its own at the very end.
-		return damaged("its end is unreadable (%v)", err)
+	// gzip has a checksum of its own at the very end. ErrHeader means that text follows that.
+	if err := lines.err(); err != nil && !errors.Is(err, gzip.ErrHeader) {
+		return fmt.Errorf("%w: it is intact up to its trailer, but the end of the file is unreadable (%w): "+
+			"if it is compressed, unpack it with gzip -dc", ErrDamaged, err)
 	}
 	return nil
 }

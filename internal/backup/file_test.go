@@ -10,6 +10,8 @@ import (
 	"strings"
 	"testing"
 
+	"golang.org/x/text/encoding/unicode"
+
 	"github.com/skshohagmiah/clusterkit/internal/testutil/golden"
 	"github.com/skshohagmiah/clusterkit/internal/version"
 )
@@ -66,7 +68,7 @@ func TestFile_MatchesTheGoldenFile(t *testing.T) {
 func TestRead_RefusesEveryDamage(t *testing.T) {
 	file := encodeBackup(t, sampleChunks)
 	lines := strings.SplitAfter(strings.TrimSuffix(file, "\n"), "\n")
-	files := []string{file + file, lines[0] + lines[2] + lines[1] + lines[3] + lines[4]}
+	files := []string{lines[0] + lines[2] + lines[1] + lines[3] + lines[4]}
 	for i := range len(file) - 1 {
 		flipped := []byte(file)
 		flipped[i] ^= 1
@@ -85,6 +87,52 @@ func TestRead_RefusesEveryDamage(t *testing.T) {
 		if _, _, err := decodeBackup(t, file); !errors.Is(err, want) {
 			t.Errorf("got %v, want %v for:\n%s", err, want, file)
 		}
+	}
+}
+
+func TestRead_TakesAFileAsPeopleSaveIt(t *testing.T) {
+	file := encodeBackup(t, sampleChunks)
+	header, rest, _ := strings.Cut(file, "\n")
+	crlf := strings.ReplaceAll(file, "\n", "\r\n")
+	utf16, err := unicode.UTF16(unicode.LittleEndian, unicode.UseBOM).NewEncoder().String(crlf)
+	if err != nil {
+		t.Fatal(err)
+	}
+	const lastLine = `pod "backup" deleted` + "\n"
+	for name, saved := range map[string]string{
+		"last line":            file + lastLine,
+		"last line of JSON":    file + `{"level":"info"}` + "\n",
+		"last line after gzip": compress(t, file) + lastLine,
+		"empty lines":          "\n" + file + "\n\n",
+		"first line":           "If you don't see a command prompt, try pressing enter.\n" + file,
+		"progress in a log":    header + "\nexported 1.0 MiB in 5s\n" + rest,
+		"progress on a screen": header + "\r\n\rexported 1.0 MiB in 1s" + rest,
+		"two terminals":        strings.ReplaceAll(file, "\n", "\r\r\n"),
+		"byte order mark":      "\uFEFF" + crlf,
+		"UTF-16":               utf16,
+		"UTF-16 in gzip":       compress(t, utf16),
+	} {
+		if _, chunks, err := decodeBackup(t, saved); err != nil || !reflect.DeepEqual(chunks, sampleChunks) {
+			t.Errorf("%s: got %s, %v", name, chunks, err)
+		}
+	}
+}
+
+func TestRead_RefusesToChooseBetweenTwoBackups(t *testing.T) {
+	file := encodeBackup(t, sampleChunks)
+	for _, between := range []string{"", "a message\n", "{}\n"} {
+		_, _, err := decodeBackup(t, file+between+file)
+		if !errors.Is(err, errSeveralBackups) || !strings.Contains(err.Error(), "ends with line 5") {
+			t.Errorf("got %v, want errSeveralBackups with the end of the first", err)
+		}
+	}
+}
+
+func TestRead_RefusesALongTextAtItsStart(t *testing.T) {
+	text := strings.NewReader(strings.Repeat("a line of a log\n", 100*maxSkippedLines))
+	_, _, err := Read(text, nil)
+	if !errors.Is(err, errNoRecord) || int64(text.Len()) < text.Size()/2 {
+		t.Errorf("got %v with %d of %d bytes unread, want errNoRecord", err, text.Len(), text.Size())
 	}
 }
 
