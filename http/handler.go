@@ -85,7 +85,7 @@ func (h *Handler) readRoutes() []Endpoint {
 		Get("/nodes/{id}/safe-to-stop", PermRead, h.nodeEndpoint(h.safeToStop)).Scanning(),
 		Get("/settings", PermRead, h.withTopology(h.serveSettings)),
 		Get("/rebalance", PermRead, h.withTopology(h.serveRebalance)).Scanning(),
-		Get("/data", PermReadCustom, h.withTopology(h.serveData), "key"),
+		Get("/data", PermReadCustom, h.withTopology(h.serveData), "key", "values"),
 		Get("/consensus/leader", PermRead, h.serveConsensusLeader),
 		Get("/consensus/stats", PermRead, h.serveConsensusStats),
 		Get("/join-info", PermNone, h.serveJoinInfo),

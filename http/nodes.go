@@ -159,17 +159,21 @@ func (h *Handler) describeRebalance(t *topology.Topology) rebalanceJSON {
 }
 
 // serveData serves GET /data. It returns the custom data value for the key parameter, or lists all
-// keys if the parameter is absent.
+// keys if the parameter is absent. With values=true, that list has the values too.
 func (h *Handler) serveData(w http.ResponseWriter, r *http.Request, t *topology.Topology) error {
 	if !r.URL.Query().Has("key") {
 		type key struct {
 			Key     string `json:"key"`
 			Bytes   int    `json:"bytes"`
 			Version uint64 `json:"version"`
+			Value   []byte `json:"value,omitempty"`
 		}
-		keys := make([]key, len(t.Data))
+		keys, hasValues := make([]key, len(t.Data)), r.URL.Query().Get("values") == "true"
 		for i, datum := range t.Data {
-			keys[i] = key{datum.Key, len(datum.Value), datum.Version}
+			keys[i] = key{Key: datum.Key, Bytes: len(datum.Value), Version: datum.Version}
+			if hasValues {
+				keys[i].Value = datum.Value
+			}
 		}
 		return WriteOK(w, map[string]any{"version": t.Version, "keys": keys, "count": len(keys)})
 	}

@@ -73,7 +73,12 @@ func (s *Store) serveRestore(w http.ResponseWriter, r *http.Request) error {
 			err = s.checkReplaceable(r.Context(), t, &in)
 		}
 	case storebackup.StepBegin:
-		err = s.host.Operate(r.Context(), begin)
+		if begin.Command = in.Command; begin.Command != "" {
+			err = begin.Check(t) // An older release must never find the command in its log.
+		}
+		if err == nil {
+			err = s.host.Operate(r.Context(), begin)
+		}
 	case storebackup.StepWrite, storebackup.StepAwait:
 		reply, err = s.askPrimary(r.Context(), primaryRequest{Partition: in.Piece.Partition, Restore: &in})
 	case storebackup.StepFinish:

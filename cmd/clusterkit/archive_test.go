@@ -463,14 +463,24 @@ func TestArchive_SaysThatAStoreIsOnlyInTheFullBackups(t *testing.T) {
 				d.startArchiverWith(s.client())
 				defer d.stopArchiver()
 				d.awaitArchive()
-				s.fill("later", 10, 10)
+				later := s.fill("later", 10, 10)
 				at := d.awaitArchive()
 				wantContains(t, "the log", d.log.String(), "the store is only in the daily full backups")
 
 				command := restoreCmd{apiClient: s.client(), File: d.dir, At: timeFlag{absolute: at}, Overwrite: true}
+				_, err := execute(t.Context(), &command, "")
+				wantError(t, err, "pass --older-store")
+				maps.Copy(later, saved)
+				s.wantRows(later)
+
+				command.OlderStore = true
 				output, err := execute(t.Context(), &command, "")
 				mustSucceed(t, err)
-				wantContains(t, "the output", output, "The store is only in the full backups")
+				began := archive.FormatTime(d.mustVerify().FullBackups[0].Began)
+				wantContains(t, "the output", output, "The store is only in the full backups", "the store")
+				if _, done, _ := strings.Cut(output, "Done"); !strings.Contains(done, " as of "+began+".") {
+					t.Errorf("got %q, want the time of the store, %s", output, began)
+				}
 				s.wantRows(saved)
 				d.awaitArchive()
 				if gaps := fmt.Sprint(d.mustVerify().Gaps); !strings.Contains(gaps, "restore") {

@@ -2,8 +2,10 @@ package main
 
 import (
 	"errors"
+	"fmt"
 	"io"
 	"log/slog"
+	"path/filepath"
 	"slices"
 
 	"github.com/alecthomas/kong"
@@ -17,6 +19,8 @@ type backupCmd struct {
 	apiClient
 	Follow      string `placeholder:"DIR" help:"Keep running, and write a daily backup and each second's changes to this directory."`
 	MetricsAddr string `placeholder:"HOST:PORT" help:"With --follow, serve /metrics for Prometheus at this address, without authentication."`
+
+	WithoutOwnStore bool `help:"Exit with 0 although the backup lacks the data that the program keeps with its own hooks."`
 }
 
 // Help implements kong.HelpProvider.
@@ -27,7 +31,8 @@ func (*backupCmd) Help() string {
 		"It also has a snapshot of each state machine in each partition, with every command from before the backup. " +
 		"If a machine cannot take one, the backup has everything else, and the command exits with status 3. " +
 		"Of a database behind package store, it has what Save writes on each primary, with every write from " +
-		"before the backup. A store that only uses the hooks is not included.\n\n" +
+		"before the backup. A store that only uses the hooks is not included, so the command then exits with " +
+		"status 3 unless --without-own-store accepts that. Standard output must not be a terminal.\n\n" +
 		"The backup fails without a quorum, while a partition is offline, or if a restore finishes during it. " +
 		"With a store, it also fails during a restore of that, and if the partitions are split. " +
 		"Without tables, a node that was just cut off can return old settings. " +
@@ -49,20 +54,40 @@ func (c *backupCmd) Validate(parsed *kong.Context) error {
 	if c.Follow == "" && (slices.ContainsFunc(parsed.Path, isFollow) || c.MetricsAddr != "") {
 		return errors.New("the directory of the archive is missing: pass --follow DIR")
 	}
-	return nil
+	if c.Follow == "-" {
+		return errors.New("an archive cannot go to standard output: give --follow a directory")
+	}
+	return checkLocal(c.Follow)
 }
 
 // Run writes a backup or an archive.
 func (c *backupCmd) Run(e *env) error {
 	if c.Follow != "" {
+		dir, err := filepath.Abs(c.Follow)
+		if err != nil {
+			return err
+		}
 		return backup.Follow(e.ctx, c.connect(), backup.FollowOptions{
-			Dir: c.Follow, MetricsAddr: c.MetricsAddr, Now: e.now, Logger: slog.New(slog.NewTextHandler(e.stderr, nil)),
+			Dir: dir, MetricsAddr: c.MetricsAddr, Now: e.now, Logger: slog.New(slog.NewTextHandler(e.stderr, nil)),
 		})
+	}
+	if err := refuseTerminal(e.stdout); err != nil {
+		return err
 	}
 	progress := &backupProgress{env: e}
 	header, err := backup.Take(e.ctx, c.batch(), e.stdout, backup.TakeOptions{Now: e.now, Progress: progress.show})
 	progress.clear()
+	switch {
+	case err != nil && e.ctx.Err() != nil:
+		return errors.New("the backup was interrupted, so its output cannot be restored: delete that, and back up again")
+	case err != nil && !errors.Is(err, backup.ErrIncomplete):
+		return err
+	}
 	noteOwnStore(e.stderr, header.OmitsOwnStore)
+	if header.OmitsOwnStore && !c.WithoutOwnStore {
+		err = errors.Join(err, fmt.Errorf("%w: it lacks the data that only the program's hooks know, and has "+
+			"everything else: keep that data with package store, or pass --without-own-store", backup.ErrIncomplete))
+	}
 	return err
 }
 

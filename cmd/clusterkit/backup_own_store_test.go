@@ -53,8 +53,14 @@ func TestBackup_SaysWhenItOmitsTheOwnStore(t *testing.T) {
 			}
 			const notice = "does not include the program's own store"
 			addr := ck.Snapshot().Node("node-1").IP
+			run(notice, "backup", "--without-own-store", "--addr", addr)
+			code, content, stderr := runCLI(t.Context(), "backup", "--addr", addr)
+			isRefused := code == exitIncomplete && strings.Contains(stderr, "--without-own-store")
+			if isRefused != program.omits || (!isRefused && code != exitOK) {
+				t.Errorf("got exit %d and %q, want an error that names the flag: %t", code, stderr, program.omits)
+			}
 			file := writeFile(t, func(w io.Writer) error {
-				_, err := io.WriteString(w, run(notice, "backup", "--addr", addr))
+				_, err := io.WriteString(w, content)
 				return err
 			})
 			run(notice, "verify-backup", file)

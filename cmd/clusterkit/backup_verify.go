@@ -44,7 +44,7 @@ func (c *verifyBackupCmd) Run(e *env) error {
 	if isDirectory(c.File) {
 		return c.verifyArchive(e)
 	}
-	input, closeInput, err := e.open(c.File)
+	input, closeInput, err := e.openBackup(c.File)
 	if err != nil {
 		return err
 	}

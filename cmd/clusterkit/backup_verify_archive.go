@@ -19,6 +19,8 @@ type archiveDocument struct {
 	Gaps       []archive.Gap    `json:"gaps"`
 	// Incomplete has the periods in which a state machine cannot be restored.
 	Incomplete []archive.Period `json:"incomplete,omitempty"`
+	// FullBackups gives the times of the settings, the custom data and the store.
+	FullBackups []backup.FullBackup `json:"full_backups,omitempty"`
 	// Damaged has an error for each damaged file.
 	Damaged []string `json:"damaged,omitempty"`
 }
@@ -40,6 +42,9 @@ func (c *verifyBackupCmd) verifyArchive(e *env) error {
 	document := archiveDocument{
 		ClusterIDs: timeline.ClusterIDs, Periods: timeline.Periods, Gaps: timeline.Gaps,
 		Incomplete: timeline.Incomplete,
+	}
+	if document.FullBackups, err = backup.FullBackups(index); err != nil {
+		return err
 	}
 	for _, err := range damage {
 		document.Damaged = append(document.Damaged, err.Error())
@@ -84,5 +89,23 @@ func (d *archiveDocument) print(out io.Writer) error {
 	for _, period := range d.Incomplete {
 		printRow(period, "lacks a state machine, which could not take its snapshots")
 	}
-	return w.Flush()
+	err := w.Flush()
+	printFullBackups(out, d.FullBackups)
+	return err
+}
+
+// printFullBackups says which data a moment takes from an earlier time.
+func printFullBackups(out io.Writer, all []backup.FullBackup) {
+	if len(all) == 0 {
+		return
+	}
+	safePrintf(out, "\nThe periods are those of the tables and state machines. The rest is only in the full backups:\n")
+	for _, full := range all {
+		contents := "the settings and the custom data"
+		if full.HasStore {
+			contents = "the settings, the custom data and the store"
+		}
+		safePrintf(out, "%s  %s\n", archive.FormatTime(full.Began), contents)
+	}
+	noteOwnStore(out, all[len(all)-1].OmitsOwnStore)
 }

@@ -40,8 +40,8 @@ type exitError struct {
 
 func main() {
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
-	context.AfterFunc(ctx, stop) // A second signal ends a command that is blocked on a pipe.
-	code := run(ctx, os.Args[1:], os.Stdout, os.Stderr)
+	context.AfterFunc(ctx, stop) // A second signal ends the process at once.
+	code := run(ctx, os.Args[1:], interruptible{ctx, os.Stdout}, os.Stderr)
 	stop()
 	os.Exit(code)
 }
@@ -123,18 +123,6 @@ type env struct {
 	command string // name of the selected command, such as "drain"
 }
 
-// open opens a file for reading, or returns standard input for "-".
-func (e *env) open(path string) (_ io.Reader, closeFile func(), _ error) {
-	if path == "-" {
-		return e.stdin, func() {}, nil
-	}
-	file, err := os.Open(path) //#nosec G304 -- the operator chooses the file
-	if err != nil {
-		return nil, nil, err
-	}
-	return file, func() { _ = file.Close() }, nil
-}
-
 // exitPanic carries an exit code from the parser to run. After kong prints help, it calls an
 // exit function that must not return. Ours panics, because os.Exit would terminate tests.
 type exitPanic int
@@ -167,8 +155,8 @@ func run(ctx context.Context, args []string, stdout, stderr io.Writer) (code int
 		return exitUsage
 	}
 	e := &env{
-		ctx: ctx, stdin: os.Stdin, stdout: stdout, stderr: stderr, now: time.Now, interactive: isTerminal(os.Stdin),
-		command: command.Selected().Name,
+		ctx: ctx, stdin: interruptible{ctx, os.Stdin}, stdout: stdout, stderr: stderr, now: time.Now,
+		interactive: isTerminal(os.Stdin), command: command.Selected().Name,
 	}
 	if err := command.Run(e); err != nil {
 		safePrintf(stderr, "clusterkit: %v\n", err)
@@ -193,6 +181,7 @@ func newParser(stdout, stderr io.Writer) (*kong.Kong, error) {
 		kong.Writers(stdout, stderr),
 		kong.Exit(func(code int) { panic(exitPanic(code)) }),
 		kong.ConfigureHelp(kong.HelpOptions{Compact: true, NoExpandSubcommands: true, WrapUpperBound: 100}),
+		kong.TypeMapper(reflect.TypeFor[time.Duration](), kong.MapperFunc(decodeDuration)),
 		kong.KindMapper(reflect.String, kong.MapperFunc(decodeExactString)),
 	)
 }

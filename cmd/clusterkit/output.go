@@ -152,8 +152,11 @@ const (
 
 // isTerminal reports whether w is a terminal.
 func isTerminal(w io.Writer) bool {
-	if hiding, ok := w.(replacingWriter); ok {
-		w = hiding.w
+	switch wrapper := w.(type) {
+	case replacingWriter:
+		w = wrapper.w
+	case interruptible:
+		w = wrapper.file
 	}
 	file, ok := w.(*os.File)
 	return ok && (isatty.IsTerminal(file.Fd()) || isatty.IsCygwinTerminal(file.Fd()))

@@ -1,11 +1,14 @@
 package main
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"io"
 	"os"
+	"path/filepath"
 	"strings"
+	"time"
 
 	"github.com/skshohagmiah/clusterkit/internal/backup"
 	"github.com/skshohagmiah/clusterkit/internal/backup/archive"
@@ -16,13 +19,14 @@ type restoreCmd struct {
 	apiClient
 	File string `arg:"" optional:"" help:"File written by \"clusterkit backup\", or - for standard input. It may be compressed with gzip. With --at, the directory of \"backup --follow\"."`
 
-	At        timeFlag `placeholder:"TIME" help:"Restore this moment from a directory: '10m ago', a time with its zone such as 2027-01-04T14:03:00Z, or latest."`
-	Table     []string `sep:"none" placeholder:"NAME" help:"Restore only this table or state machine, and no settings or other data. May be repeated."`
-	As        string   `placeholder:"NAME" help:"Restore the table of --table under this name."`
-	DryRun    bool     `help:"Make all checks and show what would be restored, but change nothing."`
-	Overwrite bool     `help:"Replace tables that have keys, state machines that have had commands and a store that has been in use, and overwrite custom data. They lose what is not in the backup."`
-	Partial   bool     `help:"Also restore state machines that are incomplete in the backup. Their missing partitions start empty."`
-	Discard   bool     `help:"Give up an interrupted restore, and free the space of its tables. A half-loaded store still needs a restore. Takes no file."`
+	At         timeFlag `placeholder:"TIME" help:"Restore this moment from a directory: '10m ago', '2d ago', a time with its zone such as 2027-01-04T14:03:00Z, or latest."`
+	Table      []string `sep:"none" placeholder:"NAME" help:"Restore only this table or state machine, and no settings or other data. May be repeated."`
+	As         string   `placeholder:"NAME" help:"Restore the table of --table under this name."`
+	DryRun     bool     `help:"Make all checks and show what would be restored, but change nothing."`
+	Overwrite  bool     `help:"Replace tables that have keys, state machines that have had commands and a store that has been in use, and overwrite custom data. They lose what is not in the backup."`
+	Partial    bool     `help:"Also restore state machines that are incomplete in the backup. Their missing partitions start empty."`
+	OlderStore bool     `help:"With --at, replace the store with that of the last full backup. It loses every write since."`
+	Discard    bool     `help:"Give up an interrupted restore, and free the space of its tables. A half-loaded store still needs a restore. Takes no file."`
 }
 
 // Help implements kong.HelpProvider.
@@ -33,19 +37,19 @@ func (*restoreCmd) Help() string {
 		"that has had commands. A machine needs the backup's number of partitions, or a multiple of it if it has " +
 		"a Prune method. Without --table, " +
 		"it raises all fencing tokens, and skips settings that would weaken the cluster or block its writes. " +
-		"If it is interrupted, run the same command again, or pass --discard, which does not take back the settings " +
-		"and the custom data. Idempotency keys are not restored, so a retried call can take effect again.\n\n" +
+		`If it is interrupted, run the command that "clusterkit status" shows, or pass --discard, which does not take ` +
+		"back the settings and the custom data. Idempotency keys are not restored, so a retried call can take effect again.\n\n" +
 		"Without --table, it also replaces every partition of a store, through Load. That needs the backup's number " +
 		"of partitions and its hash. The store refuses all calls until its replicas have the data. After an " +
 		"interruption it does so until this or another backup has been restored, even with --discard. " +
 		"A store needs --overwrite unless the cluster is new. The command cannot see imported rows.\n\n" +
 		"A restored key gets the TTL that it had left in the backup, or keeps its deadline with WallClockTTL. " +
-		"With --table, the fencing tokens do not rise above those of another cluster. Exit status 3 means that " +
+		"With --table, only the tokens of tables and locks rise above those of the backup. Exit status 3 means that " +
 		"the command has skipped a state machine that is incomplete in the backup; see --partial.\n\n" +
 		"With --at, the tables and state machines have no write that began after that time, by the archiver's clock, " +
 		"and every write that was acknowledged 2 s before it. In those 2 s, it can have a write and lack an earlier " +
-		"one of another partition. The settings, the custom data and a store come from " +
-		"the last full backup. A machine gets a snapshot and then its later commands, so it needs exactly the " +
+		"one of another partition. The settings and the custom data come from the last full backup. " +
+		"So does a store, which therefore needs --older-store. A machine gets a snapshot and then its later commands, so it needs exactly the " +
 		"archive's number of partitions. The directory TMPDIR needs room for the backup and the changed rows."
 }
 
@@ -60,21 +64,24 @@ func (c *restoreCmd) Run(e *env) error {
 	progress := &backupProgress{env: e}
 	defer progress.clear()
 	options := backup.RestoreOptions{
-		Tables: c.Table, As: c.As, Overwrite: c.Overwrite, Partial: c.Partial, Name: c.File, Progress: progress.show,
+		Tables: c.Table, As: c.As, Overwrite: c.Overwrite, Partial: c.Partial, OlderStore: c.OlderStore,
+		Path: repeatablePath(c.File), Now: e.now, Progress: progress.show,
 	}
 	var r *backup.Restoration
 	var err error
 	if c.At.isSet() || isDirectory(c.File) {
 		r, err = c.prepareMoment(e, options)
 	} else {
-		input, closeInput, openErr := e.open(c.File)
+		input, closeInput, openErr := e.openBackup(c.File)
 		if openErr != nil {
 			return openErr
 		}
 		defer closeInput()
 		r, err = backup.Prepare(e.ctx, c.batch(), input, options)
 	}
-	if progress.clear(); err != nil {
+	if progress.clear(); err != nil && e.ctx.Err() != nil {
+		return errors.New("the restore was interrupted during its checks, so it has changed nothing")
+	} else if err != nil {
 		return err
 	}
 	defer r.Close()
@@ -101,26 +108,25 @@ func (c *restoreCmd) prepareMoment(e *env, options backup.RestoreOptions) (*back
 	if err != nil {
 		return nil, err
 	}
+	// A command that is killed must have said which moment it meant.
+	safePrintf(e.stderr, "The moment is %s.\n", at.UTC().Format(time.RFC3339Nano))
+	options.IsTimeRelative = c.At.absolute.IsZero()
 	return backup.PrepareMoment(e.ctx, c.batch(), index, at, options)
 }
 
-func isDirectory(path string) bool {
-	info, err := os.Stat(path)
-	return path != "-" && err == nil && info.IsDir()
-}
-
-// openArchive is archive.Open with an error for a file.
-func openArchive(dir string) (*archive.Index, error) {
-	if _, err := os.Stat(dir); (err == nil || dir == "-") && !isDirectory(dir) {
-		return nil, fmt.Errorf(`%s is a single backup, which has only one moment: give the directory of `+
-			`"clusterkit backup --follow"`, dir)
+// repeatablePath returns the path by which a later command finds a backup or an archive, or "-" for a pipe.
+func repeatablePath(path string) string {
+	info, statErr := os.Stat(path)
+	absolute, err := filepath.Abs(path)
+	if path == "-" || cmp.Or(statErr, err) != nil || (!info.IsDir() && !info.Mode().IsRegular()) {
+		return "-"
 	}
-	return archive.Open(dir)
+	return absolute
 }
 
 // discard gives up the unfinished restore.
 func (c *restoreCmd) discard(e *env) error {
-	if c.File != "" || len(c.Table) > 0 || c.As != "" || c.At.isSet() || c.DryRun || c.Overwrite || c.Partial {
+	if c.File != "" || len(c.Table) > 0 || c.As != "" || c.At.isSet() || c.DryRun || c.Overwrite || c.Partial || c.OlderStore {
 		return errors.New("--discard gives up the one unfinished restore: give no file, and none of its flags")
 	}
 	result, err := backup.Discard(e.ctx, c.batch())
@@ -151,13 +157,14 @@ func (c *restoreCmd) report(out io.Writer, r *backup.Restoration) error {
 		"or restore what this one has with --table and --partial", backup.ErrIncomplete, r.Plan.Skipped)
 }
 
+// describeRestore lists what a restore writes. Of a moment, it gives each part its own time.
 func describeRestore(r *backup.Restoration) string {
-	var items []string
+	var fromFullBackup, items []string
 	if r.IsFull() {
-		items = append(items, "the settings", fmt.Sprintf("%d keys of custom data", len(r.DataKeys)))
+		fromFullBackup = []string{"the settings", fmt.Sprintf("%d keys of custom data", len(r.DataKeys))}
 	}
 	if r.HasStore() {
-		items = append(items, "the store")
+		fromFullBackup = append(fromFullBackup, "the store")
 	}
 	add := func(count int, noun string) {
 		if count != 1 {
@@ -172,15 +179,27 @@ func describeRestore(r *backup.Restoration) string {
 	if len(machines) > 0 {
 		add(len(machines), "state machine")
 	}
-	list := items[len(items)-1]
-	if len(items) > 1 {
-		list = strings.Join(items[:len(items)-1], ", ") + " and " + list
+	source := " from cluster " + r.Header.ClusterID
+	switch {
+	case r.Moment == nil:
+		return joinItems(append(fromFullBackup, items...)) + source
+	case !r.IsFull():
+		return joinItems(items) + source + " as of " + restoredTime(r)
 	}
-	list += " from cluster " + r.Header.ClusterID
-	if r.Moment != nil {
-		list += " as of " + restoredTime(r)
+	older := " as of " + archive.FormatTime(r.Moment.FullBackup.Began)
+	if len(items) == 0 {
+		return joinItems(fromFullBackup) + source + older
 	}
-	return list
+	return joinItems(items) + source + " as of " + restoredTime(r) + ", and " + joinItems(fromFullBackup) + older
+}
+
+// joinItems returns "a, b and c". It needs at least one item.
+func joinItems(items []string) string {
+	last := len(items) - 1
+	if last == 0 {
+		return items[0]
+	}
+	return strings.Join(items[:last], ", ") + " and " + items[last]
 }
 
 // restoredTime returns the time after which the restore has no write, for a message.

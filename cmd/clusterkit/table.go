@@ -132,6 +132,9 @@ func (c *tableGetCmd) Validate() error {
 
 // Run prints the value.
 func (c *tableGetCmd) Run(e *env) error {
+	if err := refuseTerminal(e.stdout); c.Raw && err != nil {
+		return fmt.Errorf("%w; to read the value, omit --raw", err)
+	}
 	entry, kind, err := c.getEntry(e.ctx, c.Name)
 	switch {
 	case err != nil:
@@ -140,7 +143,7 @@ func (c *tableGetCmd) Run(e *env) error {
 		return fmt.Errorf("table %q has no key %q", c.Table, c.Name)
 	case c.wantsJSON():
 		return printJSON(e.stdout, entry)
-	case c.Raw && !isTerminal(e.stdout): // A terminal would interpret the escape sequences in a value.
+	case c.Raw:
 		return entry.writeRaw(e.stdout, kind)
 	}
 	return entry.printValue(e.stdout, kind)

@@ -7,10 +7,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"os"
-	"os/signal"
 	"strings"
-	"syscall"
 	"text/tabwriter"
 	"time"
 
@@ -202,7 +199,6 @@ func confirmDrop(e *env, table tableapi.TableDescription) error {
 		return errors.New("a drop needs confirmation, and standard input is not a terminal: pass --yes")
 	}
 	safePrintf(e.stderr, "Type the name of the table to drop it: ")
-	signal.Reset(os.Interrupt, syscall.SIGTERM) // No context can cancel the read, so a signal must end the process.
 	answer, err := bufio.NewReader(e.stdin).ReadString('\n')
 	if err != nil {
 		return fmt.Errorf("nothing was dropped: read the confirmation: %w", err)

@@ -9,7 +9,6 @@ import (
 	"io"
 	"maps"
 	"net/url"
-	"reflect"
 	"slices"
 
 	"github.com/skshohagmiah/clusterkit/http/api"
@@ -19,51 +18,70 @@ import (
 
 // This file backs up and restores the settings and the custom data.
 
-// maxBackupAttempts limits how often backup rereads metadata that is changing concurrently.
-const maxBackupAttempts = 10
+// maxListAttempts limits how often listData rereads the custom data from a node that lists no values.
+const maxListAttempts = 10
 
-// keyListing is the response of GET /data: each metadata key with the version of its last write.
+// keyListing is the response of GET /data.
 type keyListing struct {
-	Version uint64 `json:"version"`
-	Keys    []struct {
-		Key     string `json:"key"`
-		Bytes   int    `json:"bytes"`
-		Version uint64 `json:"version"`
-	} `json:"keys"`
+	Version uint64      `json:"version"`
+	Keys    []listedKey `json:"keys"`
 }
 
-// readMetadata adds the settings and the custom data to header. To get a consistent snapshot, it lists the key
-// versions before and after reading the values, and retries if they differ.
-func readMetadata(ctx context.Context, c *adminclient.Batch, header *Header) (err error) {
+type listedKey struct {
+	Key   string `json:"key"`
+	Bytes int    `json:"bytes"`
+	// Version is that of the last write.
+	Version uint64 `json:"version"`
+	Value   []byte `json:"value"`
+}
+
+func (k listedKey) lacksValue() bool { return len(k.Value) < k.Bytes }
+
+// readMetadata adds the settings and the custom data to header.
+func readMetadata(ctx context.Context, c *adminclient.Batch, header *Header) error {
 	if err := c.Get(ctx, "settings", nil, &header.Settings); err != nil {
 		return err
 	}
-	var before keyListing
-	if err := c.Get(ctx, "data", nil, &before); err != nil {
-		return err
+	listing, err := listData(ctx, c)
+	header.Version, header.Data = listing.Version, make(map[string][]byte, len(listing.Keys))
+	for _, key := range listing.Keys {
+		header.Data[key.Key] = append([]byte{}, key.Value...) // The file has "" for an empty value.
 	}
-	for range maxBackupAttempts {
-		header.Version = before.Version
-		header.Data = make(map[string][]byte, len(before.Keys))
-		complete := true
-		for _, key := range before.Keys {
-			header.Data[key.Key], err = getValue(ctx, c, key.Key, key.Version)
-			if adminclient.HasCode(err, "not_found") {
-				complete = false
-			} else if err != nil {
-				return err
+	return err
+}
+
+// listKeys lists the custom data. A node of release 0.1.0 lists no values.
+func listKeys(ctx context.Context, c *adminclient.Batch) (listing keyListing, err error) {
+	err = c.Get(ctx, "data", url.Values{"values": {"true"}}, &listing)
+	if adminclient.HasCode(err, "invalid_parameter") {
+		err = c.Get(ctx, "data", nil, &listing)
+	}
+	return listing, err
+}
+
+// listData returns the custom data of one moment, with its values. If the node lists none, listData reads each, and
+// starts again unless a second list has the same versions.
+func listData(ctx context.Context, c *adminclient.Batch) (keyListing, error) {
+	var read keyListing
+	for range maxListAttempts + 1 {
+		listing, err := listKeys(ctx, c)
+		if err != nil || !slices.ContainsFunc(listing.Keys, listedKey.lacksValue) {
+			return listing, err
+		}
+		isCurrent := func(a, b listedKey) bool { return a.Key == b.Key && a.Version == b.Version && !a.lacksValue() }
+		if slices.EqualFunc(read.Keys, listing.Keys, isCurrent) {
+			return read, nil
+		}
+		for i, key := range listing.Keys {
+			listing.Keys[i].Value, err = getValue(ctx, c, key.Key, key.Version)
+			if err != nil && !adminclient.HasCode(err, "not_found") {
+				return keyListing{}, err
 			}
 		}
-		var after keyListing
-		if err := c.Get(ctx, "data", nil, &after); err != nil {
-			return err
-		}
-		if complete && reflect.DeepEqual(before.Keys, after.Keys) {
-			return nil
-		}
-		before = after
+		read = listing
 	}
-	return errors.New("the metadata changed during every attempt to read it: retry when there are fewer writes")
+	return keyListing{}, errors.New(
+		"the metadata changed during every attempt to read it: retry when there are fewer writes")
 }
 
 // getValue returns the value of one metadata key. The error has the code not_found unless the node has that version
@@ -91,23 +109,25 @@ func getValueOnce(ctx context.Context, c *adminclient.Batch, key string, version
 }
 
 // checkMetadata sets r.DataKeys. It returns an error if they do not fit, or would replace other values.
-func (r *Restoration) checkMetadata(ctx context.Context) (err error) {
-	var existing keyListing
-	if err := r.client.Get(ctx, "data", nil, &existing); err != nil {
+func (r *Restoration) checkMetadata(ctx context.Context) error {
+	existing, err := listKeys(ctx, r.client)
+	if err != nil {
 		return err
 	}
 	if r.DataKeys, err = planMetadata(r.Header, existing); err != nil || r.options.Overwrite {
 		return err
 	}
 	for _, entry := range existing.Keys {
-		if !slices.Contains(r.DataKeys, entry.Key) {
+		restored, isRestored := r.Header.Data[entry.Key]
+		if !isRestored {
 			continue
 		}
-		value, err := getValue(ctx, r.client, entry.Key, entry.Version)
-		if err != nil {
-			return err
+		if entry.lacksValue() {
+			if entry.Value, err = getValue(ctx, r.client, entry.Key, entry.Version); err != nil {
+				return err
+			}
 		}
-		if !bytes.Equal(value, r.Header.Data[entry.Key]) {
+		if !bytes.Equal(entry.Value, restored) {
 			return fmt.Errorf("the custom data %q has another value in this cluster: pass --overwrite to replace it, "+
 				"or restore only tables with --table", entry.Key)
 		}
@@ -123,7 +143,14 @@ func (r *Restoration) writeSettings(ctx context.Context) error {
 		adminclient.Result
 		Settings api.SettingsDocument `json:"settings"`
 	}
-	request := map[string]any{"settings": header.Settings, "revision": header.Revision}
+	// A cluster's tokens can be ahead of the clock. Counting the time since lets a later restore of the same backup
+	// exceed the tokens of this one, too. A revision is a nanosecond.
+	elapsed := max(r.options.Now().Sub(r.tokenTime), 0)
+	revision := header.Revision
+	if revision > 0 {
+		revision += uint64(elapsed) //#nosec G115 -- it is not negative
+	}
+	request := map[string]any{"settings": header.Settings, "revision": revision}
 	if err := r.client.Post(ctx, "backup/begin", request, &begun); err != nil {
 		return err
 	}

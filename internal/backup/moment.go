@@ -29,6 +29,14 @@ func PrepareMoment(
 		return nil, err
 	}
 	defer moment.Close()
+	if len(options.Tables) == 0 && !options.OlderStore {
+		if err := refuseOlderStore(index, moment); err != nil {
+			return nil, err
+		}
+	}
+	// Another system may have seen the tokens from after the moment.
+	highest, highestAt := index.HighestRevision()
+	moment.Revision = max(moment.Revision, highest)
 	for _, name := range options.Tables {
 		if !moment.HasTable(name) {
 			return nil, fmt.Errorf("the cluster had no table %q at %s: check the name and the time",
@@ -49,7 +57,56 @@ func PrepareMoment(
 	if err != nil && mergeErr != nil && !errors.Is(mergeErr, io.ErrClosedPipe) {
 		return nil, mergeErr // The restore has only seen a truncated backup.
 	}
+	if err == nil && highestAt.After(restoration.tokenTime) {
+		restoration.tokenTime = highestAt
+	}
 	return restoration, err
+}
+
+// refuseOlderStore returns an error if the full backup of a moment has a store, which no later change has reached.
+func refuseOlderStore(index *archive.Index, moment *archive.Moment) error {
+	full, err := describeFullBackup(index, moment.FullBackup)
+	if err != nil || !full.HasStore {
+		return err
+	}
+	return fmt.Errorf("the archive has the store only as of its full backup of %s, so it would lack the writes "+
+		"from then until %s: pass --older-store to restore it anyway, or leave the store alone with --table",
+		archive.FormatTime(full.Began), archive.FormatTime(moment.Time))
+}
+
+// FullBackup describes a full backup in an archive. The moments up to the next one take their settings, their custom
+// data and their store from it.
+type FullBackup struct {
+	Began time.Time `json:"began"`
+	// HasStore and OmitsOwnStore are as Header.Store and Header.OmitsOwnStore.
+	HasStore      bool `json:"has_store,omitempty"`
+	OmitsOwnStore bool `json:"omits_own_store,omitempty"`
+}
+
+// FullBackups describes the full backups from which a restore can start, oldest first.
+func FullBackups(index *archive.Index) ([]FullBackup, error) {
+	var all []FullBackup
+	for _, source := range index.FullBackups() {
+		full, err := describeFullBackup(index, source)
+		if err != nil {
+			return nil, err
+		}
+		all = append(all, full)
+	}
+	return all, nil
+}
+
+func describeFullBackup(index *archive.Index, source archive.Source) (FullBackup, error) {
+	file, err := index.OpenSource(source)
+	if err != nil {
+		return FullBackup{}, err
+	}
+	defer func() { _ = file.Close() }() // opened read-only
+	header, _, err := readHeader(file)
+	if err != nil {
+		return FullBackup{}, fmt.Errorf("%s: %w", source.File, err)
+	}
+	return FullBackup{Began: source.Began, HasStore: header.Store != nil, OmitsOwnStore: header.OmitsOwnStore}, nil
 }
 
 // writeMoment writes the backup of a moment. It has the header of the full backup, and its store if withStore is set.

@@ -12,7 +12,6 @@ import (
 
 	"github.com/skshohagmiah/clusterkit/http/httpjson"
 	"github.com/skshohagmiah/clusterkit/internal/adminclient"
-	"github.com/skshohagmiah/clusterkit/internal/backup/archive"
 	"github.com/skshohagmiah/clusterkit/internal/storebackup"
 	"github.com/skshohagmiah/clusterkit/internal/topology"
 	"github.com/skshohagmiah/clusterkit/replica/tablebackup"
@@ -47,11 +46,10 @@ func Discard(ctx context.Context, client *adminclient.Batch) (result adminclient
 // explain adds to the error of write what the operator should do next.
 func (r *Restoration) explain(err error) error {
 	switch {
-	case !adminclient.HasCode(err, "conflict") && r.Moment != nil:
-		return fmt.Errorf("%w; the restore is incomplete: run the command again with --at %s",
-			err, archive.FormatTime(r.Moment.Time))
+	case !adminclient.HasCode(err, "conflict") && r.hasStoppedStore:
+		return fmt.Errorf("%w; the restore is incomplete, and the store refuses all calls: run %s", err, r.command)
 	case !adminclient.HasCode(err, "conflict"):
-		return fmt.Errorf("%w; the restore is incomplete: run the same command again", err)
+		return fmt.Errorf("%w; the restore is incomplete: run %s", err, r.command)
 	case r.hasStoppedStore:
 		return fmt.Errorf("%w; the store refuses all calls until this or another backup has been restored", err)
 	}
@@ -89,9 +87,11 @@ func (r *Restoration) write(ctx context.Context) error {
 // begin records the restore in the cluster. One record covers the tables and the store.
 func (r *Restoration) begin(ctx context.Context) (err error) {
 	if len(r.Plan.Tables) > 0 {
-		err = r.postTables(ctx, r.Plan.Begin())
+		request := r.Plan.Begin()
+		request.Restore.Command = r.recordedCommand
+		err = r.postTables(ctx, request)
 	} else {
-		_, err = r.postStore(ctx, storebackup.RestoreRequest{Step: storebackup.StepBegin})
+		_, err = r.postStore(ctx, storebackup.RestoreRequest{Step: storebackup.StepBegin, Command: r.recordedCommand})
 	}
 	if err == nil && r.HasStore() {
 		r.hasStoppedStore, r.client.MinVersion = true, r.Result.Version
@@ -160,5 +160,5 @@ func (r *Restoration) postTables(ctx context.Context, request *tablebackup.Chunk
 }
 
 func (r *Restoration) fileChanged() error {
-	return fmt.Errorf("%s has changed during the restore", r.options.Name)
+	return fmt.Errorf("%s has changed during the restore", r.options.Path)
 }

@@ -9,11 +9,14 @@ import (
 	"io"
 	"os"
 	"slices"
+	"strings"
+	"time"
 
 	"github.com/skshohagmiah/clusterkit/http/httpjson"
 	"github.com/skshohagmiah/clusterkit/internal/adminclient"
 	"github.com/skshohagmiah/clusterkit/internal/backup/archive"
 	"github.com/skshohagmiah/clusterkit/internal/topology"
+	"github.com/skshohagmiah/clusterkit/internal/util/textcheck"
 	"github.com/skshohagmiah/clusterkit/replica/tableapi"
 	"github.com/skshohagmiah/clusterkit/replica/tablebackup"
 	public "github.com/skshohagmiah/clusterkit/topology"
@@ -28,8 +31,14 @@ type RestoreOptions struct {
 	Overwrite bool
 	// Partial includes the state machines that are incomplete in the backup.
 	Partial bool
-	// Name stands for the backup in errors.
-	Name     string
+	// OlderStore lets the restore of a moment replace the store with that of the last full backup.
+	OlderStore bool
+	// IsTimeRelative means that the operator has named the moment in a way that may mean another one later.
+	IsTimeRelative bool
+	// Path is the absolute path of the backup or the archive, or "-". It is for errors, and for the recorded command.
+	Path string
+	// Now is the wall clock. Default: time.Now.
+	Now      func() time.Time
 	Progress Progress
 }
 
@@ -51,6 +60,10 @@ type Restoration struct {
 	// file has the backup, which a restore reads several times. temporary is the same file if it is a copy, or nil.
 	file      io.ReadSeeker
 	temporary *os.File
+	// command completes the restore after an interruption. recordedCommand is empty if the cluster cannot record it.
+	command, recordedCommand string
+	// tokenTime is when the source had issued no token above Header.Revision.
+	tokenTime time.Time
 	// equalKeys has those of DataKeys that already have the value of the backup. It is empty with Overwrite.
 	equalKeys map[string]bool
 	// hasStoppedStore reports whether this run has made the store refuse calls.
@@ -71,7 +84,13 @@ func prepare(
 	if _, err := client.PinCluster(ctx); err != nil {
 		return nil, err
 	}
-	r := &Restoration{Moment: moment, client: client, options: options, equalKeys: make(map[string]bool)}
+	if options.Now == nil {
+		options.Now = time.Now
+	}
+	r := &Restoration{
+		Moment: moment, client: client, options: options, command: options.commandLine(moment),
+		equalKeys: make(map[string]bool),
+	}
 	err := r.verify(ctx, input)
 	if err == nil {
 		err = r.makePlan()
@@ -138,8 +157,9 @@ func (w *failureRecorder) Write(b []byte) (int, error) {
 func (r *Restoration) makePlan() (err error) {
 	options := tablebackup.Options{
 		BackupID: r.Checksum, BackupTime: r.Header.Created, Overwrite: r.options.Overwrite, Tables: r.options.Tables,
-		As: r.options.As, Partial: r.options.Partial,
+		As: r.options.As, Partial: r.options.Partial, Revision: r.Header.Revision,
 	}
+	r.tokenTime = r.Header.Created
 	if r.Moment != nil { // A second run may merge other bytes, because the archive has grown.
 		options.BackupID = r.Moment.ClusterID + archive.FormatTime(r.Moment.Time)
 	}
@@ -168,7 +188,7 @@ func (r *Restoration) check(ctx context.Context) error {
 	if err := r.postTables(ctx, r.Plan.Check()); err != nil {
 		return err
 	}
-	if err := r.noteUnfinished(ctx); err != nil {
+	if err := r.checkUnfinished(ctx); err != nil {
 		return err
 	}
 	if err := r.compareOptions(ctx); err != nil || !r.IsFull() {
@@ -177,8 +197,9 @@ func (r *Restoration) check(ctx context.Context) error {
 	return r.checkMetadata(ctx)
 }
 
-// noteUnfinished adds a note if the cluster has an unfinished restore. The node has checked that it is the same one.
-func (r *Restoration) noteUnfinished(ctx context.Context) error {
+// checkUnfinished sets r.recordedCommand, and adds a note if the cluster has an unfinished restore. The node has checked
+// that it is the same one, except that any backup may follow one that has left a store half loaded.
+func (r *Restoration) checkUnfinished(ctx context.Context) error {
 	if len(r.Plan.Tables) == 0 && !r.HasStore() {
 		return nil
 	}
@@ -186,7 +207,15 @@ func (r *Restoration) noteUnfinished(ctx context.Context) error {
 	if err := r.client.Get(ctx, "status", nil, &status); err != nil {
 		return err
 	}
-	if status.Has(public.ProblemUnfinishedRestore) {
+	canRecord := status.ClusterVersion >= topology.RestoreCommandVersion
+	if canRecord && textcheck.IsPrintable(r.command, topology.MaxRestoreCommandBytes) {
+		r.recordedCommand = r.command
+	}
+	for _, unfinished := range status.Find(public.ProblemUnfinishedRestore) {
+		if r.HasStore() && r.options.IsTimeRelative && !strings.HasSuffix(unfinished.Advice, r.command) {
+			return fmt.Errorf("a restore of the store is unfinished, and --at may mean another moment by now: "+
+				"pass a time with a date; the status says: %s", unfinished.Advice)
+		}
 		r.Notes = append(r.Notes, "An earlier run of this restore was unfinished. A new run takes its place.")
 	}
 	return nil

@@ -76,6 +76,8 @@ type RestoreRequest struct {
 	// Overwrite and ClusterID, which is that of the backup, are for StepCheck.
 	Overwrite bool   `json:"overwrite,omitempty"`
 	ClusterID string `json:"cluster_id,omitempty"`
+	// Command is the topology.Restore.Command, for StepBegin.
+	Command string `json:"command,omitempty"`
 	// Piece is for StepWrite. StepAwait uses its Partition.
 	Piece Piece `json:"piece,omitzero"`
 	// State is the one that the sender of StepAwait has seen last.

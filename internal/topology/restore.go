@@ -16,6 +16,8 @@ type Restore struct {
 	ID string `json:"id"`
 	// Source identifies the backup and the selection of its tables. Another run with the same Source replaces this one.
 	Source string `json:"source"`
+	// Command is the command line that completes the restore. It is empty before RestoreCommandVersion.
+	Command string `json:"command,omitempty"`
 	// Overwrite allows the hidden tables to replace tables that have keys.
 	Overwrite bool `json:"overwrite,omitempty"`
 	// Tables are the hidden tables, sorted by name.
@@ -38,6 +40,21 @@ type HiddenTable struct {
 	Table
 	// Replaces is the Created of the table that had this name when the restore began, or 0 if there was none.
 	Replaces uint64 `json:"replaces,omitempty"`
+}
+
+const (
+	// RestoreCommandVersion is the first cluster version that records Restore.Command.
+	RestoreCommandVersion = 14
+	// MaxRestoreCommandBytes limits Restore.Command, which is printable.
+	MaxRestoreCommandBytes = 16 << 10
+)
+
+// Repetition tells an operator how to complete an interrupted restore.
+func (r *Restore) Repetition() string {
+	if r.Command == "" {
+		return "run its command again"
+	}
+	return "run " + r.Command
 }
 
 const storeSourcePrefix = "store/"

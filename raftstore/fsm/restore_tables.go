@@ -35,15 +35,16 @@ const (
 	epochsPerRestore = 64
 
 	reasonRestoreGone    = "the restore was discarded, or another run of it has begun"
-	reasonStoreRestoring = "a restore of the store is unfinished: wait for it, or run its command again"
+	reasonStoreRestoring = "a restore of the store is unfinished: wait for it, or "
 )
 
 // BeginRestore creates the hidden tables of a restore. It discards an unfinished restore with the same Source, and
 // fails if there is one with another Source.
 type BeginRestore struct {
-	// ID, Source and Overwrite are as in topology.Restore. ID and Source have 1 to 128 printable bytes.
+	// The first four are as in topology.Restore. ID and Source have 1 to 128 printable bytes.
 	ID, Source string
-	Overwrite  bool `json:",omitempty"`
+	Command    string `json:",omitempty"`
+	Overwrite  bool   `json:",omitempty"`
 	// Tables is sorted by name. Only Name, Format, Options, ClockOffset, Partitions and Version count. The Partitions
 	// of a state machine must be those of the cluster, against which the sender has checked the backup.
 	Tables []topology.Table `json:",omitempty"`
@@ -87,12 +88,12 @@ func (c BeginRestore) Check(t *topology.Topology) error {
 		return OutcomeInvalid.Errorf("%w", err)
 	}
 	if t.Restore.ReplacesStore() && t.Restore.Source != c.Source {
-		return OutcomeConflict.Errorf(reasonStoreRestoring)
+		return OutcomeConflict.Errorf(reasonStoreRestoring+"%s", t.Restore.Repetition())
 	}
 	if t.Restore != nil && t.Restore.Source != c.Source {
 		return OutcomeConflict.Errorf("another restore, of the tables %.300q, is unfinished: "+
-			`wait for it, run its command again, or run "clusterkit restore --discard"`,
-			strings.Join(t.Restore.TableNames(), ", "))
+			`wait for it, give it up with "clusterkit restore --discard", or %s`,
+			strings.Join(t.Restore.TableNames(), ", "), t.Restore.Repetition())
 	}
 	return nil
 }
@@ -103,6 +104,10 @@ func (c BeginRestore) validate(t *topology.Topology) error {
 			return fmt.Errorf("the ID or the source of the restore is invalid: use 1 to %d printable bytes",
 				maxRestoreIDBytes)
 		}
+	}
+	isRecorded := t.ClusterVersion >= topology.RestoreCommandVersion
+	if c.Command != "" && (!isRecorded || !textcheck.IsPrintable(c.Command, topology.MaxRestoreCommandBytes)) {
+		return errors.New("this cluster cannot record the command of the restore: omit it")
 	}
 	if max(c.Revision, t.Offsets.Revision) > maxRevisionOffset {
 		return errors.New(reasonRevisionRange)
@@ -172,7 +177,7 @@ func (c BeginRestore) apply(d *draft) Outcome {
 
 	firstUnused, perEpoch := FirstUnusedRevision(&d.next)
 	restore := &topology.Restore{
-		ID: c.ID, Source: c.Source, Overwrite: c.Overwrite,
+		ID: c.ID, Source: c.Source, Command: c.Command, Overwrite: c.Overwrite,
 		Revision: max(firstUnused, c.Revision) + epochsPerRestore*perEpoch,
 	}
 	for _, p := range d.next.Partitions {
@@ -309,7 +314,7 @@ func (c DiscardRestore) apply(d *draft) Outcome {
 	}
 	d.next.Restore = nil
 	if restore.ReplacesStore() {
-		d.next.Restore = &topology.Restore{Source: restore.Source, Losses: restore.Losses}
+		d.next.Restore = &topology.Restore{Source: restore.Source, Command: restore.Command, Losses: restore.Losses}
 	}
 	return changed()
 }

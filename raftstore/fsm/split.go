@@ -44,7 +44,7 @@ func (c Split) apply(d *draft) Outcome {
 	case d.next.Splitting != nil:
 		return conflict("the partitions are being split")
 	case d.next.Restore.ReplacesStore():
-		return conflict(reasonStoreRestoring)
+		return conflict(reasonStoreRestoring + d.next.Restore.Repetition())
 	}
 	for _, n := range d.next.Nodes {
 		if n.State == topology.NodeActive && c.CapableNodes[n.ID] != n.Incarnation {

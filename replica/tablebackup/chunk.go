@@ -147,9 +147,10 @@ const StillOpening = "the nodes are still opening the restored state machines"
 // Restore has the instructions of "clusterkit restore" for one chunk.
 type Restore struct {
 	Step Step `json:"step,omitempty"`
-	// ID, Source and Overwrite are as in topology.Restore.
+	// ID, Source, Command and Overwrite are as in topology.Restore.
 	ID        string `json:"id,omitempty"`
 	Source    string `json:"source,omitempty"`
+	Command   string `json:"command,omitempty"`
 	Overwrite bool   `json:"overwrite,omitempty"`
 	// Tables has the restored tables under their new names, for StepCheck and StepBegin.
 	Tables []TableSummary `json:"tables,omitempty"`

@@ -26,6 +26,8 @@ type Options struct {
 	Partial bool
 	// Source is the Restore.Source of a restore that has more than tables. Default: a hash of the other options.
 	Source string
+	// Revision, if it exceeds those of the rows, is the highest fencing token that the source is known to have issued.
+	Revision uint64
 }
 
 // Plan produces the requests of one run of a restore: Begin, then Convert for each chunk of the export, and then
@@ -93,7 +95,7 @@ func (p *Plan) Check() *Chunk {
 func (p *Plan) Begin() *Chunk {
 	source := sha256.Sum256(fmt.Appendf(nil, "%q %q", p.options.BackupID, p.newNames)) // fmt sorts the map.
 	return &Chunk{
-		Format: Version, Revision: p.summary.revision, Clock: p.summary.clock,
+		Format: Version, Revision: max(p.summary.revision, p.options.Revision), Clock: p.summary.clock,
 		Restore: Restore{
 			Step: StepBegin, ID: p.id, Source: cmp.Or(p.options.Source, hex.EncodeToString(source[:])),
 			Overwrite: p.options.Overwrite, Tables: p.Tables, Hash: p.summary.hash,

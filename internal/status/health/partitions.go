@@ -252,14 +252,14 @@ func unfinishedRestore(t *topology.Topology) []public.Problem {
 		return []public.Problem{{
 			Kind: public.ProblemUnfinishedRestore, Severity: public.SeverityCritical,
 			Message: "a restore is unfinished, so the store refuses all reads and writes",
-			Advice:  "if it was interrupted, run its command again; stop a node whose database fails or hangs",
+			Advice:  "stop a node whose database fails or hangs; if the restore was interrupted, " + t.Restore.Repetition(),
 		}}
 	}
 	return []public.Problem{{
 		Kind: public.ProblemUnfinishedRestore, Severity: public.SeverityDegraded,
 		Message: fmt.Sprintf("a restore is unfinished, so its tables (%.200s) do not have the keys of the backup yet",
 			strings.Join(t.Restore.TableNames(), ", ")),
-		Advice: "if it was interrupted, run its command again, or run clusterkit restore --discard",
+		Advice: "if it was interrupted, give it up with clusterkit restore --discard, or " + t.Restore.Repetition(),
 	}}
 }
 

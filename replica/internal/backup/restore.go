@@ -54,7 +54,7 @@ func (m *Manager) begin(ctx context.Context, chunk *tablebackup.Chunk) error {
 	t, restore := m.host.Topology(), chunk.Restore
 	command := fsm.BeginRestore{
 		ID: restore.ID, Source: restore.Source, Overwrite: restore.Overwrite, RaisesTokens: restore.RaisesTokens,
-		Revision: chunk.Revision,
+		Command: restore.Command, Revision: chunk.Revision,
 	}
 	for _, table := range restore.Tables {
 		// Nothing needs to replace a table that is empty in the backup. It may be in use, as a table of locks is.
