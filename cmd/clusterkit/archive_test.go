@@ -257,6 +257,7 @@ func TestArchive_ExportsOnlyThePartitionWithAGap(t *testing.T) {
 			t.Errorf("got the changes %v and the error %v", changes, err)
 		}
 		wantContains(t, "the messages", stderr, "listed too late: partition-")
+		wantContains(t, "the messages", stderr, fmt.Sprintf("That affects partition-%d.", partition))
 	})
 }
 

@@ -35,7 +35,9 @@ func (c *verifyBackupCmd) verifyArchive(e *env) error {
 	progress := e.startProgress()
 	damage, err := index.Verify(e.ctx, func(name string) { progress.update("verifying %s", name) })
 	progress.clear()
-	if err != nil {
+	if err != nil && e.ctx.Err() != nil {
+		return errors.New("the command was interrupted before it had verified all files: run it again")
+	} else if err != nil {
 		return err
 	}
 	timeline := index.Timeline()
@@ -83,7 +85,7 @@ func (d *archiveDocument) print(out io.Writer) error {
 	for i, period := range d.Periods {
 		printRow(period.Rounded(), "can be restored")
 		if i < len(d.Gaps) { // A gap follows each period, except perhaps the last.
-			printRow(d.Gaps[i].Period, "gap: "+d.Gaps[i].Cause)
+			printRow(d.Gaps[i].Period, fmt.Sprintf("gap: %s (affects %s)", d.Gaps[i].Cause, d.Gaps[i].Describe()))
 		}
 	}
 	for _, period := range d.Incomplete {

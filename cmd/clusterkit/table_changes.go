@@ -3,8 +3,10 @@ package main
 import (
 	"bufio"
 	"cmp"
+	"context"
 	"errors"
 	"fmt"
+	"io"
 	"maps"
 	"os/signal"
 	"slices"
@@ -28,8 +30,9 @@ func (*tableChangesCmd) Help() string {
 	return "The command prints one line of JSON for each change, oldest first, with its time, key, old value and new " +
 		`value. Filter the lines with grep or jq, and pass them to "clusterkit table revert". The field "transaction" ` +
 		`names the write, and "changes" counts the rows that it has changed in all tables.` + "\n\n" +
-		"If the archive lacks a part of the period, the command lists the rest, names the gap, and exits with " +
-		"status 3. It reads the full backup before the period, so the directory TMPDIR needs room for the tables."
+		"If changes of these tables may be missing, the command lists the rest, names the times and the partitions, " +
+		"and exits with status 3. It reads the full backup before the period, so the directory TMPDIR needs room " +
+		"for the tables."
 }
 
 // Run prints the changes, and then the gaps.
@@ -43,7 +46,7 @@ func (c *tableChangesCmd) Run(e *env) error {
 		return err
 	}
 	signal.Ignore(syscall.SIGPIPE) // A pipe into head would end the process before it has removed its temporary files.
-	out := bufio.NewWriter(e.stdout)
+	out := bufio.NewWriterSize(interruptibleWriter{ctx: e.ctx, writer: e.stdout}, 64<<10)
 	var formatter revert.Formatter
 	unlisted := make(map[string]bool)
 	gaps, err := backup.RowChanges(e.ctx, index, c.Tables, period, func(change archive.RowChange) error {
@@ -57,6 +60,8 @@ func (c *tableChangesCmd) Run(e *env) error {
 	})
 	if err = cmp.Or(err, out.Flush()); errors.Is(err, syscall.EPIPE) {
 		return errors.New("the list is incomplete, because the next command has closed the pipe")
+	} else if err != nil && e.ctx.Err() != nil {
+		return errors.New("the command was interrupted, so the list is incomplete: run it again")
 	} else if err != nil {
 		return err
 	}
@@ -65,15 +70,48 @@ func (c *tableChangesCmd) Run(e *env) error {
 			"Some of these transactions have also changed the tables %q. To revert them, list those too.\n",
 			slices.Sorted(maps.Keys(unlisted)))
 	}
+	return reportGaps(e.stderr, gaps)
+}
+
+// reportGaps prints the gaps of a list of changes, and returns an error unless all are harmless.
+func reportGaps(out io.Writer, gaps []archive.Gap) (err error) {
 	for _, gap := range gaps {
-		safePrintf(e.stderr, "Changes from %s to %s may be missing, or listed too late: %s.\n",
-			archive.FormatTime(gap.From), archive.FormatTime(gap.To), gap.Cause)
+		fault := "are all listed, but perhaps too late"
+		if !gap.IsHarmless {
+			fault = "may be missing, or listed too late"
+			incomplete := errors.New("the list may be incomplete, because the archive has a gap")
+			err = exitError{code: exitIncomplete, error: incomplete}
+		}
+		safePrintf(out, "Changes from %s to %s %s: %s. That affects %s.\n",
+			archive.FormatTime(gap.From), archive.FormatTime(gap.To), fault, gap.Cause, gap.Describe())
 	}
-	if len(gaps) > 0 {
-		err := errors.New("the list may be incomplete, because the archive has a gap")
-		return exitError{code: exitIncomplete, error: err}
+	return err
+}
+
+// interruptibleWriter abandons a write once its context is done, as one to a pager that waits for a key. The caller
+// must then leave the bytes unchanged.
+type interruptibleWriter struct {
+	ctx    context.Context
+	writer io.Writer
+}
+
+func (w interruptibleWriter) Write(b []byte) (int, error) {
+	if err := w.ctx.Err(); err != nil {
+		return 0, err
 	}
-	return nil
+	var written int
+	done := make(chan error, 1)
+	go func() {
+		var err error
+		written, err = w.writer.Write(b)
+		done <- err
+	}()
+	select {
+	case err := <-done:
+		return written, err
+	case <-w.ctx.Done():
+		return 0, w.ctx.Err()
+	}
 }
 
 func (c *tableChangesCmd) period(e *env, index *archive.Index) (period archive.Period, err error) {

@@ -12,5 +12,5 @@ func RowChanges(
 	visit func(archive.RowChange) error,
 ) (gaps []archive.Gap, _ error) {
 	ignoreHeader, ignoreStore := func(Header) error { return nil }, func(Chunk) error { return nil }
-	return index.RowChanges(ctx, tables, period, sourceReader(index, ignoreHeader, ignoreStore), visit)
+	return index.RowChanges(ctx, tables, period, sourceReader(ctx, index, ignoreHeader, ignoreStore), visit)
 }

@@ -195,7 +195,7 @@ func (a *archiver) storeRound(ctx context.Context) (round archive.Round, hasMore
 		return round, false, fmt.Errorf("write to the archive: %w", err)
 	}
 	a.lastEnd, a.lastEndElapsed = end, ended
-	if round.Exported != nil || round.Interruption != "" {
+	if round.EndsExport() {
 		a.stopExport()
 	}
 	if round.Exported != nil && round.Exported.IsFull() {

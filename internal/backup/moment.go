@@ -48,7 +48,7 @@ func PrepareMoment(
 	var merging sync.WaitGroup
 	var mergeErr error
 	merging.Go(func() {
-		mergeErr = writeMoment(output, index, moment, len(options.Tables) == 0)
+		mergeErr = writeMoment(ctx, output, index, moment, len(options.Tables) == 0)
 		_ = output.CloseWithError(mergeErr) // It always returns nil.
 	})
 	restoration, err := prepare(ctx, client, merged, moment, options)
@@ -110,7 +110,9 @@ func describeFullBackup(index *archive.Index, source archive.Source) (FullBackup
 }
 
 // writeMoment writes the backup of a moment. It has the header of the full backup, and its store if withStore is set.
-func writeMoment(out io.Writer, index *archive.Index, moment *archive.Moment, withStore bool) error {
+func writeMoment(
+	ctx context.Context, out io.Writer, index *archive.Index, moment *archive.Moment, withStore bool,
+) error {
 	var file *Writer
 	start := func(header Header) (err error) {
 		if file != nil { // The full backup is the first source.
@@ -129,7 +131,7 @@ func writeMoment(out io.Writer, index *archive.Index, moment *archive.Moment, wi
 		}
 		return file.Add(chunk)
 	}
-	err := moment.Export(sourceReader(index, start, copyStore), func(chunk *tablebackup.Chunk) error {
+	err := moment.Export(ctx, sourceReader(ctx, index, start, copyStore), func(chunk *tablebackup.Chunk) error {
 		data, err := json.Marshal(chunk)
 		if err != nil {
 			return err
@@ -145,10 +147,10 @@ func writeMoment(out io.Writer, index *archive.Index, moment *archive.Moment, wi
 // sourceReader returns the reader for the backup files of an archive. It passes their headers to onHeader, and the
 // chunks that are not those of tables to onOther.
 func sourceReader(
-	index *archive.Index, onHeader func(Header) error, onOther func(Chunk) error,
+	ctx context.Context, index *archive.Index, onHeader func(Header) error, onOther func(Chunk) error,
 ) archive.SourceReader {
 	return func(source archive.Source, visit func(*tablebackup.Chunk) error) error {
-		return index.ReadSource(source, func(file io.Reader) error {
+		return index.ReadSource(ctx, source, func(file io.Reader) error {
 			header, lines, err := readHeader(file)
 			if err != nil {
 				return err

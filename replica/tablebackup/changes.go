@@ -31,6 +31,9 @@ type ChangesRequest struct {
 	Version uint64 `json:"version,omitempty"`
 	// Positions has one element for each partition of that response.
 	Positions []Position `json:"positions,omitempty"`
+	// Continues means that the reader takes drops, restores and losses from Changes.Catalog and Changes.Lost, and wants
+	// pages despite those. A node of release 0.1.0 ignores it, and responds with an Interruption.
+	Continues bool `json:"continues,omitempty"`
 }
 
 // Cursor returns the cursor of an export whose only chunk is a Changes.
@@ -82,9 +85,13 @@ type Changes struct {
 	// Partitions is the number of partitions in that version.
 	Partitions int `json:"partitions"`
 	// Interruption, unless it is empty, names a split, a drop, a restore or a loss since the request's version. No log
-	// describes those, so the reader needs a new backup. The response then has no pages.
+	// describes those, so the reader needs a new backup. The response then has no pages. See also
+	// ChangesRequest.Continues.
 	Interruption string `json:"interruption,omitempty"`
-	// Catalog has the Tables and the Hash of that version. It is nil if the version is that of the request.
+	// Lost has the partitions that may have lost acknowledged writes since the request's version, in ascending order.
+	Lost []int `json:"lost,omitempty"`
+	// Catalog has the Tables and the Hash of that version, and those Dropped since the request's. It is nil if the two
+	// versions are equal. The pages may mix the entries of a dropped or restored table with those of its successor.
 	Catalog *Catalog `json:"catalog,omitempty"`
 	// EmptyMachine is the archive of a state machine that has had no command. It is set together with Catalog.
 	EmptyMachine []byte `json:"empty_machine,omitempty"`

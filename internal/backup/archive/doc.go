@@ -25,10 +25,15 @@
 //
 // # Gaps
 //
-// The other gaps come from changes that the archiver cannot get. If no replica has the entries of a partition any more,
-// the archiver exports that partition again. After a split, a drop, a restore or a loss, it takes a new full backup. No
-// moment can be restored until that export has ended.
+// The other gaps come from changes that the archiver cannot get, and each has a [Scope]. If no replica has the entries
+// of a partition any more, or it has lost writes, the archiver exports that partition again. After a restore it takes a
+// new full backup, and until that has ended, only the restored tables have a gap. A drop needs no export. Only a split
+// affects everything, and so does any of these events if a node of release 0.1.0 reports it.
 //
-// state.go has those decisions, without I/O. writer.go and file.go store their results. index.go finds the periods that
-// can be restored, merge.go restores a moment, and row_change.go lists the changes of a period.
+// # Files
+//
+// The decisions need no I/O: response.go makes a round, and state.go applies it, with source.go for the exports,
+// fault.go for the scopes, and span.go for the times. writer.go and file.go store the results. index.go and timeline.go
+// find the periods that can be restored, and merge.go restores a moment. row_change.go lists the changes of a period,
+// from the rounds that run.go selects and the old rows in row_copy.go.
 package archive

@@ -1,6 +1,6 @@
 package archive
 
-// A file of changes is the line "clusterkit archive 1", and then frames: a header, the rounds, and a summary. A frame
+// A file of changes is the line "clusterkit archive 2", and then frames: a header, the rounds, and a summary. A frame
 // is the length and the CRC-32C of a record, as two big-endian 32-bit numbers, and that record in CBOR, compressed with
 // S2. The file ends with the length of its last frame, so that a reader finds the summary without reading the rounds.
 //
@@ -31,8 +31,9 @@ import (
 )
 
 const (
-	// formatVersion is the only one that this build writes and reads.
-	formatVersion = 1
+	// formatVersion is the one that this build writes. It also reads version 1, which only lacks some fields. A reader
+	// of that version would ignore Round.Tables and Round.Lost, and so restore wrong data.
+	formatVersion = 2
 	formatPrefix  = "clusterkit archive "
 
 	frameHeaderBytes = 8
@@ -112,17 +113,6 @@ func (s *summary) addRound(state *State, round *Round) []span {
 		}
 	}
 	return spans
-}
-
-func (s span) continuesWith(next span) bool {
-	newestFile := func(s span) string {
-		if len(s.Sources) == 0 {
-			return ""
-		}
-		return s.Sources[len(s.Sources)-1].File
-	}
-	return s.To.Equal(next.From) && s.Cause == next.Cause && s.Stepped == next.Stepped &&
-		newestFile(s) == newestFile(next)
 }
 
 var (
@@ -210,7 +200,7 @@ func (f *changesFile) readFormat() error {
 		return f.damagedEnd("it does not begin like a file of changes")
 	}
 	f.offset = int64(len(line))
-	return version.Only(formatVersion).Check("the file "+f.name+" has format version", format)
+	return version.Range{Min: 1, Max: formatVersion}.Check("the file "+f.name+" has format version", format)
 }
 
 // damagedEnd returns the error for damage that no intact record is known to follow.

@@ -95,7 +95,7 @@ func TestFile_OfVersion1IsReadAsWritten(t *testing.T) {
 
 func TestFile_OfAnotherVersionIsRefusedUnchanged(t *testing.T) {
 	t.Parallel()
-	dir, newer := t.TempDir(), bytes.Replace(sampleFile(), []byte("archive 1\n"), []byte("archive 2\n"), 1)
+	dir, newer := t.TempDir(), bytes.Replace(sampleFile(), []byte("archive 2\n"), []byte("archive 3\n"), 1)
 	saveSample(t, dir, openSuffix, newer)
 	_, readErr := Open(dir)
 	_, writeErr := OpenWriter(dir, func() (string, error) { return modelCluster, nil })

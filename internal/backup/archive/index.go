@@ -125,9 +125,9 @@ func (x *Index) Verify(ctx context.Context, progress func(name string)) ([]error
 		progress(name)
 		var err error
 		if source, isSource := sources[name]; isSource {
-			err = x.ReadSource(source, func(io.Reader) error { return nil })
+			err = x.ReadSource(ctx, source, func(io.Reader) error { return nil })
 		} else {
-			_, err = replayFile(x.dir, name, nil)
+			_, err = replayFile(x.dir, name, func(*State, *Round) error { return ctx.Err() })
 		}
 		if errors.Is(err, ErrDamaged) {
 			x.damage[name] = err
@@ -146,8 +146,8 @@ func (x *Index) Verify(ctx context.Context, progress func(name string)) ([]error
 }
 
 // ReadSource calls read with the file of a source, which is compressed with gzip. It then checks the file's checksum,
-// also if read has failed, because damage would explain that.
-func (x *Index) ReadSource(source Source, read func(io.Reader) error) error {
+// also if read has failed, because damage would explain that. Once ctx is done, each read fails, and so does the call.
+func (x *Index) ReadSource(ctx context.Context, source Source, read func(io.Reader) error) error {
 	file, err := os.Open(filepath.Join(x.dir, filepath.Base(source.File))) //#nosec G304 -- the operator's directory
 	if errors.Is(err, fs.ErrNotExist) {
 		return missing(source.File)
@@ -156,11 +156,12 @@ func (x *Index) ReadSource(source Source, read func(io.Reader) error) error {
 	}
 	defer func() { _ = file.Close() }() // opened read-only
 	sum := sha256.New()
-	readErr := read(io.TeeReader(file, sum))
+	content := io.TeeReader(contextReader{ctx: ctx, reader: file}, sum)
+	readErr := read(content)
 	if errors.Is(readErr, context.Canceled) {
 		return readErr
 	}
-	if _, err := io.Copy(sum, file); err != nil {
+	if _, err := io.Copy(io.Discard, content); err != nil {
 		return err
 	}
 	if hex.EncodeToString(sum.Sum(nil)) != source.SHA256 {
@@ -169,16 +170,35 @@ func (x *Index) ReadSource(source Source, read func(io.Reader) error) error {
 	return readErr
 }
 
+// contextReader fails once its context is done.
+type contextReader struct {
+	ctx    context.Context
+	reader io.Reader
+}
+
+func (r contextReader) Read(b []byte) (int, error) {
+	if err := r.ctx.Err(); err != nil {
+		return 0, err
+	}
+	return r.reader.Read(b)
+}
+
 // placedSpan is a span with its file. Its Cause is also set if a file that it needs is unusable.
 type placedSpan struct {
 	span
 	file *summary
-	// lacksFile means that the archiver has recorded no gap.
+	// lacksFile means that such a file is the cause, and not a gap that the archiver has recorded.
 	lacksFile bool
 }
 
-// spans returns the spans of all files, ordered by their rounds.
-func (x *Index) spans() (spans []placedSpan) {
+// hasSources reports whether a replay can start from the span.
+func (s placedSpan) hasSources() bool { return len(s.Sources) > 0 && !s.lacksFile }
+
+// lacksNoChange reports whether the archive has each change of the span, and the row before it.
+func (s placedSpan) lacksNoChange() bool { return s.hasSources() && (s.Cause == "" || s.isLate()) }
+
+// spans returns the spans of all files as they are for some tables, or else for all. Their rounds give the order.
+func (x *Index) spans(tables []string) (spans []placedSpan) {
 	// reach says how far back the rounds before a file are unbroken, and what ends them.
 	type reach struct {
 		after uint64
@@ -203,12 +223,12 @@ func (x *Index) spans() (spans []placedSpan) {
 				}
 				err = cmp.Or(err, sourceErrors[source.File])
 			}
-			if r := reaches[file.Name]; s.Cause == "" && r.after > s.Sources[0].After {
+			if r := reaches[file.Name]; len(s.Sources) > 0 && r.after > s.Sources[0].After {
 				err = cmp.Or(err, r.end)
 			}
-			placed := placedSpan{span: s, file: &file, lacksFile: s.Cause == "" && err != nil}
+			placed := placedSpan{span: s.concerning(tables), file: &file, lacksFile: len(s.Sources) > 0 && err != nil}
 			if placed.lacksFile {
-				placed.Cause = err.Error()
+				placed.Cause, placed.Scope, placed.Faults = err.Error(), Scope{}, nil
 			}
 			spans = append(spans, placed)
 		}

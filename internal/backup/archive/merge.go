@@ -35,13 +35,17 @@ type Moment struct {
 
 	span placedSpan
 	// selected has the names of the tables to restore, or is empty for all.
-	selected   []string
+	selected []string
+	// exported has the names of those that existed at the moment. Export sets it.
+	exported   map[string]bool
 	changes    *scratch
 	partitions []mergedPartition
 	// before is the last catalog from before the moment, and after is one that has all tables of the changes.
 	before, after Catalog
 	// machineVersions has an element for each table with a change. For a machine, it is the highest of its commands.
 	machineVersions map[string]int
+	// omitted is the earliest time at which a write can have been acknowledged that the moment lacks.
+	omitted time.Time
 }
 
 // mergedPartition is the progress of a merge in one partition.
@@ -69,19 +73,24 @@ func (p *mergedPartition) clockAt(moment time.Time) time.Duration {
 // after the end of the archive, unless that ends in a gap. For any other that has no period, the error names the
 // nearest ones that do. The caller must call Close after success.
 func (x *Index) Moment(ctx context.Context, at time.Time, selected []string) (_ *Moment, err error) {
-	timeline := x.Timeline()
+	timeline := x.Timeline(selected...)
 	m := &Moment{Time: at, selected: selected, machineVersions: make(map[string]int)}
-	if m.span, err = timeline.find(at); err != nil {
+	var refusal error
+	if m.span, refusal = timeline.find(at); refusal != nil {
 		m.Time = timeline.endMeantBy(at)
 		if m.span, err = timeline.find(m.Time); err != nil {
 			return nil, err
 		}
 	}
-	m.ClusterID, m.FullBackup = m.span.file.ClusterID, m.span.Sources[0]
+	m.ClusterID, m.FullBackup, m.omitted = m.span.file.ClusterID, m.span.Sources[0], m.Time
 	if m.changes, err = openScratch(); err != nil {
 		return nil, err
 	}
-	if err := x.replay(ctx, m.span, m.span, m.addRound); err != nil {
+	err = x.replay(ctx, m.span, m.span, func(state *State, round *Round) error { return m.addRound(ctx, state, round) })
+	if err == nil && timeline.isJustAfterEnd(at) && at.Sub(m.omitted) > MaxLoss {
+		err = refusal // The end keeps the promise for its own time, but not for the later one.
+	}
+	if err != nil {
 		m.Close()
 		return nil, err
 	}
@@ -95,7 +104,7 @@ func (m *Moment) isSelected(table string) bool {
 	return len(m.selected) == 0 || slices.Contains(m.selected, table)
 }
 
-func (m *Moment) addRound(state *State, round *Round) error {
+func (m *Moment) addRound(ctx context.Context, state *State, round *Round) error {
 	if m.partitions == nil {
 		m.before, m.after = state.Catalog, state.Catalog
 		m.partitions = make([]mergedPartition, len(state.Partitions))
@@ -129,9 +138,10 @@ func (m *Moment) addRound(state *State, round *Round) error {
 		}
 		for entry, err := range tablebackup.UnpackLog(page.Entries) {
 			if p.isPast = p.isPast || !precedesMoment(round.timeOf(page, entry)); err == nil && p.isPast {
+				m.omitted = earlier(m.omitted, state.earliestTimeOf(page, entry))
 				break
 			}
-			if err := cmp.Or(err, m.addEntry(page.Partition, entry)); err != nil {
+			if err := cmp.Or(err, ctx.Err(), m.addEntry(page.Partition, entry)); err != nil {
 				return err
 			}
 		}
@@ -179,10 +189,14 @@ func (m *Moment) tables() (tables []topology.Table) {
 func (m *Moment) HasTable(name string) bool { return Catalog{Tables: m.tables()}.table(name) != nil }
 
 // Export passes the chunks of the moment to emit, as an export at that time would have had them. It may be called once.
-func (m *Moment) Export(read SourceReader, emit func(*tablebackup.Chunk) error) error {
+func (m *Moment) Export(ctx context.Context, read SourceReader, emit func(*tablebackup.Chunk) error) error {
 	last := &tablebackup.Chunk{
 		Format: tablebackup.Version, Revision: m.Revision,
 		Catalog: &tablebackup.Catalog{Tables: m.tables(), Hash: m.after.Hash},
+	}
+	m.exported = make(map[string]bool) // The sources may also have tables that were dropped since.
+	for _, table := range last.Catalog.Tables {
+		m.exported[table.Name] = true
 	}
 	for i, source := range m.span.Sources {
 		var gaps []tablebackup.Gap
@@ -206,7 +220,7 @@ func (m *Moment) Export(read SourceReader, emit func(*tablebackup.Chunk) error) 
 		if table.Options.StateMachine {
 			export = m.exportCommands
 		}
-		if err := export(&table, last.Catalog, &out); err != nil {
+		if err := export(ctx, &table, last.Catalog, &out); err != nil {
 			return err
 		}
 	}
@@ -222,7 +236,7 @@ func (m *Moment) filterChunk(source int, chunk *tablebackup.Chunk) error {
 	chunk.Parts = slices.DeleteFunc(chunk.Parts, func(part tablebackup.Part) bool {
 		index, machine := part.Snapshot.Partition, part.Snapshot.Machine.Name
 		isKnown := 0 <= index && index < len(m.partitions)
-		return !isKnown || m.partitions[index].source != source || (machine != "" && !m.isSelected(machine))
+		return !isKnown || m.partitions[index].source != source || (machine != "" && !m.exported[machine])
 	})
 	for i := range chunk.Parts {
 		part := &chunk.Parts[i]
@@ -234,7 +248,7 @@ func (m *Moment) filterChunk(source int, chunk *tablebackup.Chunk) error {
 		var lookupErr error
 		now := p.clockAt(m.Time)
 		err := tablebackup.Unpack(part.Entries, func(row tablebackup.Entry) {
-			if !m.isSelected(row.Table) || lookupErr != nil {
+			if !m.exported[row.Table] || lookupErr != nil {
 				return
 			}
 			var change storedChange
@@ -261,7 +275,7 @@ func (m *Moment) addGaps(catalog *tablebackup.Catalog, source int, gaps []tableb
 	for _, gap := range gaps {
 		gap.Partitions = slices.DeleteFunc(gap.Partitions, isElsewhere)
 		gap.Differing = slices.DeleteFunc(gap.Differing, isElsewhere)
-		if len(gap.Partitions)+len(gap.Differing) > 0 && m.isSelected(gap.Machine.Name) {
+		if len(gap.Partitions)+len(gap.Differing) > 0 && m.exported[gap.Machine.Name] {
 			catalog.Gaps = append(catalog.Gaps, gap)
 		}
 	}
@@ -284,7 +298,9 @@ func (o *mergedOutput) emitPart(part tablebackup.Part) error {
 }
 
 // exportRows emits the rows of a table that were written after the snapshots.
-func (m *Moment) exportRows(table *topology.Table, _ *tablebackup.Catalog, out *mergedOutput) error {
+func (m *Moment) exportRows(
+	ctx context.Context, table *topology.Table, _ *tablebackup.Catalog, out *mergedOutput,
+) error {
 	snapshot := tablebackup.Snapshot{ID: out.newID(), Count: 1}
 	var rows tablebackup.Packer
 	err := m.changes.each(table.Name, func(c storedChange) error {
@@ -294,7 +310,7 @@ func (m *Moment) exportRows(table *topology.Table, _ *tablebackup.Catalog, out *
 			rows.Add(row)
 		}
 		if len(rows.Bytes()) < mergedChunkBytes {
-			return nil
+			return ctx.Err()
 		}
 		part := tablebackup.Part{Snapshot: snapshot, Entries: rows.Bytes()}
 		rows = tablebackup.Packer{}
@@ -308,7 +324,9 @@ func (m *Moment) exportRows(table *topology.Table, _ *tablebackup.Catalog, out *
 
 // exportCommands emits the commands that follow the snapshots of a machine. One that is younger than a source starts
 // from an empty state.
-func (m *Moment) exportCommands(table *topology.Table, catalog *tablebackup.Catalog, out *mergedOutput) error {
+func (m *Moment) exportCommands(
+	ctx context.Context, table *topology.Table, catalog *tablebackup.Catalog, out *mergedOutput,
+) error {
 	for index := range m.partitions {
 		snapshots := m.partitions[index].snapshots
 		if _, found := snapshots[table.Name]; found {
@@ -336,7 +354,7 @@ func (m *Moment) exportCommands(table *topology.Table, catalog *tablebackup.Cata
 			return gap.Machine.Name == table.Name && slices.Contains(gap.Partitions, c.partition)
 		}
 		if c.Revision <= snapshot.Index || slices.ContainsFunc(catalog.Gaps, lacksState) {
-			return nil
+			return ctx.Err()
 		}
 		command := tablebackup.AppendCommand(nil, c.Revision, c.Value)
 		if part.Snapshot != snapshot || len(part.Commands)+len(command) > tablebackup.MaxCommandBytes {

@@ -31,6 +31,8 @@ type modelEntry struct {
 	clock time.Duration
 	// write counts the writes of the partition, from 1. It becomes the value of the partition's only key.
 	write int
+	// side, unless it is 0, is the value that the entry writes to the side table instead.
+	side int
 }
 
 type modelPartition struct {
@@ -41,6 +43,8 @@ type modelPartition struct {
 	isDown  bool
 	// writeTimes has the real time of each write, as the time since modelStart.
 	writeTimes []time.Duration
+	// isLost means that the next response reports a loss. hadFault means that it has ever had one, or a short log.
+	isLost, hadFault bool
 }
 
 // clockSetting says by how much the archiver's clock is ahead, from one real time until that of the next setting.
@@ -60,6 +64,10 @@ type model struct {
 	exported     *Source
 	// pageEntries limits the entries of a page.
 	pageEntries int
+	// running is an export that has taken no snapshot yet, or nil. With hasSlowExports, it waits for endExport.
+	running        *Source
+	hasSlowExports bool
+	side           sideTable
 }
 
 func must(t rapid.TB, err error) {
@@ -112,6 +120,13 @@ func (m *model) promote(partition int) {
 	p.log = append(p.log, modelEntry{clock: p.clock})
 }
 
+// lose changes a partition in a way that its log does not describe.
+func (m *model) lose(partition int) {
+	m.pass(time.Millisecond)
+	p := &m.partitions[partition]
+	p.writeTimes, p.isLost, p.hadFault = append(p.writeTimes, m.now), true, true
+}
+
 func (m *model) setClock(step time.Duration) {
 	m.settings = append(m.settings, clockSetting{from: m.now, offset: m.settings[len(m.settings)-1].offset + step})
 	m.step += step
@@ -136,10 +151,14 @@ func (m *model) readPage(partition int, after tablebackup.Position) tablebackup.
 			packer.Add(uint64(i+1), entry.clock, tablebackup.Change{
 				Kind: tablebackup.ChangePut, Revision: uint64(i + 1), Entry: modelRow(partition, entry.write),
 			})
+		} else if entry.side != 0 {
+			packer.Add(uint64(i+1), entry.clock, tablebackup.Change{
+				Kind: tablebackup.ChangePut, Revision: uint64(i + 1), Entry: sideRow(partition, entry.side),
+			})
 		}
 	}
 	page.Through.Index, page.More, page.Entries = uint64(through), through < len(p.log), packer.Bytes()
-	page.StartsEpoch = from < through && p.log[from].write == 0
+	page.StartsEpoch = from < through && p.log[from].write == 0 && p.log[from].side == 0
 	return page
 }
 
@@ -151,10 +170,16 @@ func (m *model) nextRound(latency time.Duration) *Round {
 	}
 	response := Response{Start: m.wallTime(), ClockStep: m.step, Exported: m.exported}
 	response.Version, response.Partitions, response.Interruption = 1, modelPartitions, m.interruption
-	response.Catalog = &tablebackup.Catalog{Tables: []topology.Table{{Name: modelTable}}}
+	response.Catalog = &tablebackup.Catalog{Tables: []topology.Table{{Name: modelTable}}, Dropped: m.side.drops}
+	if m.side.record != nil {
+		response.Catalog.Tables = append(response.Catalog.Tables, *m.side.record)
+	}
 	m.pass(latency)
 	positions := append(state.Request().Positions, make([]tablebackup.Position, modelPartitions)...)
 	for i := range m.partitions {
+		if m.partitions[i].isLost {
+			response.Lost = append(response.Lost, i)
+		}
 		if !m.partitions[i].isDown && m.interruption == "" {
 			response.Pages = append(response.Pages, m.readPage(i, positions[i]))
 		}
@@ -171,17 +196,30 @@ func (m *model) runRound(latency time.Duration) bool {
 	round := m.nextRound(latency)
 	_, err := m.writer.Append(round)
 	must(m.t, err)
-	m.step, m.interruption = 0, ""
-	if round.Exported != nil || round.Interruption != "" {
-		m.exported = nil
+	m.step, m.interruption, m.side.drops = 0, "", nil
+	for i := range m.partitions {
+		m.partitions[i].isLost = false
+	}
+	if round.EndsExport() {
+		m.running, m.exported = nil, nil
 	}
 	return round.IsComplete
 }
 
-// export writes the source that the archive needs, if any. The last round must be complete.
+// export starts the export that the archive needs, if any, or ends the one that runs. The last round must be complete.
 func (m *model) export() {
-	needed := m.writer.State().NeededExport()
-	if needed == nil || m.exported != nil {
+	if m.running == nil && m.exported == nil {
+		if m.running = m.writer.State().NeededExport(); m.hasSlowExports {
+			return
+		}
+	}
+	m.endExport()
+}
+
+// endExport takes the snapshots of the running export, if all partitions are up, and writes its file.
+func (m *model) endExport() {
+	needed := m.running
+	if needed == nil || slices.ContainsFunc(m.partitions[:], func(p modelPartition) bool { return p.isDown }) {
 		return
 	}
 	var chunk tablebackup.Chunk
@@ -193,6 +231,9 @@ func (m *model) export() {
 		p := &m.partitions[i]
 		var rows tablebackup.Packer
 		rows.Add(modelRow(i, len(p.writeTimes)))
+		if value := m.side.current().values[i]; value != 0 {
+			rows.Add(sideRow(i, value))
+		}
 		snapshot := tablebackup.Snapshot{
 			ID: uint64(i + 1), Partition: i, Count: modelPartitions, Index: uint64(len(p.log)), Clock: p.clock,
 		}
@@ -200,7 +241,8 @@ func (m *model) export() {
 	}
 	source, err := m.writer.Export(*needed, func(out io.Writer) error { return json.NewEncoder(out).Encode(chunk) })
 	must(m.t, err)
-	m.exported = &source
+	m.running, m.exported = nil, &source
+	m.pass(time.Millisecond)
 }
 
 // followFor runs a round each second, with a write to each partition before it.
@@ -224,7 +266,7 @@ func (m *model) crash(bytes int) {
 		w.file = nil
 	}
 	must(m.t, m.writer.Close())
-	m.exported = nil
+	m.running, m.exported = nil, nil
 	m.openWriter()
 }
 
@@ -236,7 +278,7 @@ func (m *model) index() *Index {
 
 func modelReader(index *Index) SourceReader {
 	return func(source Source, visit func(*tablebackup.Chunk) error) error {
-		return index.ReadSource(source, func(file io.Reader) error {
+		return index.ReadSource(context.Background(), source, func(file io.Reader) error {
 			unpacked, err := gzip.NewReader(file)
 			if err != nil {
 				return err
@@ -251,21 +293,31 @@ func modelReader(index *Index) SourceReader {
 }
 
 // restore returns the last write of each partition at a moment.
-func (m *model) restore(index *Index, at time.Time) (map[int]int, error) {
-	moment, err := index.Moment(context.Background(), at, nil)
+func (m *model) restore(index *Index, at time.Time, tables ...string) (map[int]int, error) {
+	restored, err := m.restoreTables(index, at, tables)
+	return restored[modelTable], err
+}
+
+// restoreTables returns the value in each partition of each table that has existed at a moment.
+func (m *model) restoreTables(index *Index, at time.Time, tables []string) (map[string]map[int]int, error) {
+	ctx := context.Background()
+	moment, err := index.Moment(ctx, at, tables)
 	if err != nil {
 		return nil, err
 	}
 	defer moment.Close()
-	writes := make(map[int]int)
-	return writes, moment.Export(modelReader(index), func(chunk *tablebackup.Chunk) error {
+	restored := make(map[string]map[int]int)
+	for _, table := range moment.tables() {
+		restored[table.Name] = make(map[int]int)
+	}
+	return restored, moment.Export(ctx, modelReader(index), func(chunk *tablebackup.Chunk) error {
 		for _, part := range chunk.Parts {
 			must(m.t, tablebackup.Unpack(part.Entries, func(row tablebackup.Entry) {
 				partition, _ := strconv.Atoi(string(row.Key))
-				if _, isRepeated := writes[partition]; isRepeated {
-					m.t.Fatalf("the backup of %s has key %d twice", FormatTime(at), partition)
+				if _, isRepeated := restored[row.Table][partition]; isRepeated || restored[row.Table] == nil {
+					m.t.Fatalf("the backup of %s has a needless key %d in %s", FormatTime(at), partition, row.Table)
 				}
-				writes[partition], _ = strconv.Atoi(string(row.Value))
+				restored[row.Table][partition], _ = strconv.Atoi(string(row.Value))
 			}))
 		}
 		return nil
@@ -286,14 +338,22 @@ func (m *model) realTimes(at time.Time) (times []time.Duration) {
 	return times
 }
 
-// checkPromise restores a moment that the archive offers, and compares it with the times of the writes.
-func (m *model) checkPromise(index *Index, at time.Time) {
-	restored, err := m.restore(index, at)
+// checkPromise restores a moment that the archive offers for some tables, or else for all. It compares the result with
+// the times of the writes.
+func (m *model) checkPromise(index *Index, at time.Time, tables ...string) {
+	all, err := m.restoreTables(index, at, tables)
 	must(m.t, err)
 	times := m.realTimes(at)
 	if len(times) != 1 {
 		m.t.Fatalf("the archive offers %s, which its clock has shown at %v", FormatTime(at), times)
 	}
+	if len(tables) == 0 || slices.Contains(tables, sideName) {
+		m.checkSide(all[sideName], times[0])
+	}
+	if len(tables) > 0 && !slices.Contains(tables, modelTable) {
+		return
+	}
+	restored := all[modelTable]
 	for i := range m.partitions {
 		writesUpTo := func(end time.Duration) int {
 			count, _ := slices.BinarySearch(m.partitions[i].writeTimes, end+1)
@@ -325,7 +385,9 @@ func (m *model) checkEnd(index *Index) {
 	end, err := index.End()
 	must(m.t, err)
 	moment, err := index.Moment(context.Background(), end, nil)
-	if err != nil {
+	if err == nil {
+		m.checkEndHasItsWrites(index, end)
+	} else {
 		words := strings.Fields(err.Error())
 		named, _ := time.Parse(time.RFC3339, words[len(words)-1])
 		if latest, _ := index.Timeline().Latest(); !latest.Equal(named) {
@@ -339,6 +401,53 @@ func (m *model) checkEnd(index *Index) {
 	if !moment.Time.Equal(end) {
 		m.t.Fatalf("the archive ends at %s, and restores %s instead", FormatTime(end), FormatTime(moment.Time))
 	}
+}
+
+// checkEndHasItsWrites checks that the end has every write from more than MaxLoss before the last one in the archive.
+func (m *model) checkEndHasItsWrites(index *Index, end time.Time) {
+	var last time.Duration
+	for i, known := range m.writer.State().Partitions {
+		for _, entry := range m.partitions[i].log[:known.Position.Index] {
+			if entry.write != 0 {
+				last = max(last, m.partitions[i].writeTimes[entry.write-1])
+			}
+		}
+	}
+	restored, err := m.restore(index, end)
+	must(m.t, err)
+	for i, p := range m.partitions {
+		if fewest, _ := slices.BinarySearch(p.writeTimes, last-MaxLoss); restored[i] < fewest {
+			m.t.Fatalf("the archive has a write of %v, and its end lacks one of %v", last, p.writeTimes[restored[i]])
+		}
+	}
+}
+
+// checkListingWithGaps lists the changes of any period, in which the clock must not have been set. Each must have its
+// old value, and one that is missing must be in a gap for its partition.
+func (m *model) checkListingWithGaps(index *Index, period Period) (gaps []Gap) {
+	listed := make(map[string][]int)
+	visit := func(c RowChange) error {
+		old, _ := strconv.Atoi(string(c.Old.Value))
+		before := listed[string(c.Key)]
+		if strconv.Itoa(old+1) != string(c.New.Value) || (len(before) > 0 && before[len(before)-1] > old) {
+			return fmt.Errorf("key %s changes from %d to %s, after the changes to %v", c.Key, old, c.New.Value, before)
+		}
+		listed[string(c.Key)] = append(before, old+1)
+		return nil
+	}
+	gaps, err := index.RowChanges(context.Background(), []string{modelTable}, period, modelReader(index), visit)
+	must(m.t, err)
+	for partition, p := range m.partitions {
+		for i, since := range p.writeTimes {
+			at := modelStart.Add(since)
+			explains := func(g Gap) bool { return !g.IsHarmless && g.contains(at) && g.has(modelTable, partition) }
+			isDue := at.After(period.From) && at.Before(period.To.Add(-MaxLoss)) && !slices.ContainsFunc(gaps, explains)
+			if isDue && !slices.Contains(listed[strconv.Itoa(partition)], i+1) {
+				m.t.Fatalf("key %d lacks its write at %v, and the gaps are %+v", partition, at, gaps)
+			}
+		}
+	}
+	return gaps
 }
 
 // checkListing lists the changes of a period in which the archive has no gap. It must have each write once, with its
@@ -375,12 +484,18 @@ func (m *model) actions() map[string]func(*rapid.T) {
 		return time.Duration(rapid.IntRange(1, most).Draw(t, "milliseconds")) * time.Millisecond
 	}
 	return map[string]func(*rapid.T){
-		"follow":     func(t *rapid.T) { m.followFor(rapid.IntRange(1, 4).Draw(t, "seconds")) },
-		"write":      func(t *rapid.T) { m.write(partition(t)) },
-		"wait":       func(t *rapid.T) { m.pass(millis(t, 20_000)) },
-		"slow round": func(t *rapid.T) { m.runRound(millis(t, 3000)) },
-		"fail":       func(t *rapid.T) { m.partitions[partition(t)].isDown = true },
-		"promote":    func(t *rapid.T) { m.promote(partition(t)) },
+		"lose writes":       func(t *rapid.T) { m.lose(partition(t)) },
+		"write to the side": func(t *rapid.T) { m.writeSide(partition(t)) },
+		"restore the side":  func(*rapid.T) { m.restoreSide() },
+		"drop or create":    func(*rapid.T) { m.dropOrCreateSide() },
+		"end the export":    func(*rapid.T) { m.endExport() },
+		"slow down exports": func(*rapid.T) { m.hasSlowExports = !m.hasSlowExports },
+		"follow":            func(t *rapid.T) { m.followFor(rapid.IntRange(1, 4).Draw(t, "seconds")) },
+		"write":             func(t *rapid.T) { m.write(partition(t)) },
+		"wait":              func(t *rapid.T) { m.pass(millis(t, 20_000)) },
+		"slow round":        func(t *rapid.T) { m.runRound(millis(t, 3000)) },
+		"fail":              func(t *rapid.T) { m.partitions[partition(t)].isDown = true },
+		"promote":           func(t *rapid.T) { m.promote(partition(t)) },
 		"recover": func(*rapid.T) {
 			for i := range m.partitions {
 				if m.partitions[i].isDown {
@@ -390,10 +505,10 @@ func (m *model) actions() map[string]func(*rapid.T) {
 		},
 		"trim": func(t *rapid.T) {
 			p := &m.partitions[partition(t)]
-			p.trimmed = len(p.log)
+			p.trimmed, p.hadFault = len(p.log), true
 		},
 		"change the size of pages": func(t *rapid.T) { m.pageEntries = rapid.IntRange(2, 10).Draw(t, "entries") },
-		"interrupt":                func(*rapid.T) { m.interruption = "a table was dropped" },
+		"interrupt":                func(*rapid.T) { m.interruption = "the partitions were split" },
 		"close the file":           func(*rapid.T) { m.writer.opened = time.Time{} },
 		"set the clock": func(t *rapid.T) {
 			step := rapid.SampledFrom([]time.Duration{-time.Minute, -3 * time.Second, time.Second, 25 * time.Hour})

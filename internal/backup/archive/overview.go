@@ -29,7 +29,7 @@ func (x *Index) HighestRevision() (revision uint64, at time.Time) {
 // FullBackups returns the full backups from which a restore can start, oldest first.
 func (x *Index) FullBackups() []Source {
 	byFile := make(map[string]Source)
-	for _, s := range x.spans() {
+	for _, s := range x.spans(nil) {
 		if s.Cause == "" {
 			byFile[s.Sources[0].File] = s.Sources[0]
 		}

@@ -16,6 +16,11 @@ type Gap struct {
 	Period
 	// Cause is for an operator.
 	Cause string `json:"cause,omitempty"`
+	// Scope is what cannot be restored. Other tables can, unless it has a partition.
+	Scope
+	// IsHarmless is only set by Index.RowChanges. The list is then exact, except that some changes in the gap may have
+	// been made earlier than it says.
+	IsHarmless bool `json:"-"`
 }
 
 // FormatTime returns a time in UTC, rounded down to a millisecond. The CLI's flags accept that form.
@@ -39,7 +44,8 @@ func (g *Gap) including(other Gap) *Gap {
 	if g == nil {
 		return &other
 	}
-	return &Gap{Period: Period{From: earlier(g.From, other.From), To: later(g.To, other.To)}, Cause: g.Cause}
+	period := Period{From: earlier(g.From, other.From), To: later(g.To, other.To)}
+	return &Gap{Period: period, Cause: g.Cause, Scope: joinScopes(g.Scope, other.Scope)}
 }
 
 // union returns the moments of the periods in order, as periods that do not touch. It sorts its argument.

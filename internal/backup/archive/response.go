@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"fmt"
 	"reflect"
+	"slices"
 	"time"
 
 	"github.com/skshohagmiah/clusterkit/internal/topology"
@@ -42,11 +43,21 @@ type Round struct {
 	Partitions   int                `json:"partitions,omitempty"`
 	Catalog      *Catalog           `json:"catalog,omitempty"`
 	Pages        []tablebackup.Page `json:"pages,omitempty"`
+	// Tables has the tables that were dropped or replaced since the last round, and Lost has the partitions that may
+	// have lost writes. The round's entries for those are unreliable.
+	Tables []tableEvent `json:"tables,omitempty"`
+	Lost   []int        `json:"lost,omitempty"`
 	// IsComplete means that the round has reached the end of every log. Only such a round has Exported.
 	IsComplete bool    `json:"is_complete,omitempty"`
 	Exported   *Source `json:"exported,omitempty"`
 	// Uncertain has the moments for which the times of the round's entries are too inexact, or is nil.
 	Uncertain *Gap `json:"uncertain,omitempty"`
+}
+
+// EndsExport reports whether the archiver has no further use for its current export after it has stored the round.
+func (r *Round) EndsExport() bool {
+	isReplacement := func(event tableEvent) bool { return !event.IsDrop }
+	return r.Exported != nil || r.Interruption != "" || slices.ContainsFunc(r.Tables, isReplacement)
 }
 
 // timeOf returns the latest time at which the write of an entry can have begun.
@@ -65,13 +76,22 @@ func (r *Round) newestEntry() (newest time.Time) {
 	return newest
 }
 
+// newestChange is newestEntry, but includes the changes that the round reports without their entries.
+func (r *Round) newestChange() time.Time {
+	skips := func(page tablebackup.Page) bool { return page.Gap != "" }
+	if r.Interruption != "" || len(r.Tables)+len(r.Lost) > 0 || slices.ContainsFunc(r.Pages, skips) {
+		return r.End
+	}
+	return r.newestEntry()
+}
+
 func (r *Round) readingOf(page *tablebackup.Page) reading {
 	return reading{Earliest: r.Start, Latest: r.End.Add(-page.Age), Clock: page.Clock}
 }
 
 // Request returns the next request for changes.
 func (s *State) Request() tablebackup.ChangesRequest {
-	request := tablebackup.ChangesRequest{Version: s.Version}
+	request := tablebackup.ChangesRequest{Version: s.Version, Continues: true}
 	for _, p := range s.Partitions {
 		request.Positions = append(request.Positions, p.Position)
 	}
@@ -91,9 +111,6 @@ func (s *State) NextRound(response Response) (Round, error) {
 	if round.Interruption = response.Interruption; response.Store != s.Store {
 		round.Store = response.Store
 	}
-	if round.Store != "" && s.Rounds > 0 {
-		round.Interruption = cmp.Or(round.Interruption, "the store is new, or has had a restore or a split")
-	}
 	if round.Interruption != "" {
 		return round, nil
 	}
@@ -102,6 +119,8 @@ func (s *State) NextRound(response Response) (Round, error) {
 	if response.Partitions != len(known) || s.Rounds == 0 {
 		round.Interruption, round.Partitions = "the archive begins", response.Partitions
 		known = make([]partition, response.Partitions)
+	} else if err := s.addEvents(&round, &response); err != nil {
+		return Round{}, err
 	}
 	if c := response.Catalog; c != nil {
 		catalog := Catalog{Tables: c.Tables, Hash: c.Hash, EmptyMachine: response.EmptyMachine}
@@ -117,7 +136,7 @@ func (s *State) NextRound(response Response) (Round, error) {
 			return Round{}, fmt.Errorf("the response has an unexpected page for partition %d", page.Partition)
 		}
 		round.IsComplete = round.IsComplete && !page.More
-		if err := round.addPage(page, known[page.Partition], s.Complete); err != nil {
+		if err := s.addPage(&round, page, known[page.Partition]); err != nil {
 			return Round{}, fmt.Errorf("the changes of partition %d: %w", page.Partition, err)
 		}
 	}
@@ -127,25 +146,42 @@ func (s *State) NextRound(response Response) (Round, error) {
 	return round, nil
 }
 
-// addPage adds a page unless it has no news. The archive had every write that was acknowledged before complete.
-func (r *Round) addPage(page *tablebackup.Page, known partition, complete time.Time) error {
+// addEvents adds what has happened since the last round, and what no log describes.
+func (s *State) addEvents(round *Round, response *Response) error {
+	if round.Store != "" {
+		round.Tables = []tableEvent{{Cause: "the store is new, or a restore or a split may have changed it"}}
+	}
+	if response.Catalog != nil {
+		round.Tables = append(round.Tables, s.tableEventsIn(response.Catalog)...)
+	}
+	if round.Lost = response.Lost; !s.fits(round) {
+		return fmt.Errorf("the response names the unknown partitions %v", response.Lost)
+	}
+	return nil
+}
+
+// addPage adds a page to a round, unless it has no news.
+func (s *State) addPage(r *Round, page *tablebackup.Page, known partition) error {
 	last := known.Reading
 	drift := r.readingOf(page).Latest.Sub(last.Latest) - (page.Clock - last.Clock)
 	if page.Through == known.Position && page.Gap == "" && drift.Abs() <= clockTolerance && r.ClockStep == 0 {
 		return nil
 	}
 	r.Pages = append(r.Pages, *page)
-	last = known.readingBefore(page, complete)
+	var uncertain Period
 	for entry, err := range tablebackup.UnpackLog(page.Entries) {
 		if err != nil {
 			return err
 		}
-		earliest := later(complete, last.Earliest.Add(max(entry.Clock-last.Clock, 0)))
-		if from, to := earliest.Add(MaxLoss), r.timeOf(page, entry); from.Before(to) {
-			r.Uncertain = r.Uncertain.including(Gap{Period: Period{From: from, To: to}, Cause: fmt.Sprintf(
-				"%s had an outage, or the archiver was away for long, so the times of its changes are uncertain",
-				topology.PartitionID(page.Partition))})
+		if from, to := s.earliestTimeOf(page, entry).Add(MaxLoss), r.timeOf(page, entry); from.Before(to) {
+			uncertain = Period{From: earlier(cmp.Or(uncertain.From, from), from), To: later(uncertain.To, to)}
 		}
+	}
+	if !uncertain.To.IsZero() {
+		cause := topology.PartitionID(page.Partition) +
+			" had an outage, or the archiver was away for long, so the times of its changes are uncertain"
+		scope := Scope{Partitions: []int{page.Partition}}
+		r.Uncertain = r.Uncertain.including(Gap{Period: uncertain, Cause: cause, Scope: scope})
 	}
 	return nil
 }

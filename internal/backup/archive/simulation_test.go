@@ -1,14 +1,18 @@
 package archive
 
 import (
+	"context"
 	"errors"
 	"io"
 	"maps"
 	"os"
+	"slices"
 	"testing"
 	"time"
 
 	"pgregory.net/rapid"
+
+	"github.com/skshohagmiah/clusterkit/internal/topology"
 )
 
 // Whatever happens, each moment that the archive offers keeps the promise, and the archive reaches the present again.
@@ -25,21 +29,184 @@ func TestArchive_KeepsItsPromiseInRandomHistories(t *testing.T) {
 		t.Repeat(actions)
 		m.checkEnd(m.index())
 		actions["recover"](t)
-		m.pageEntries = 1000
+		m.pageEntries, m.hasSlowExports = 1000, false
 		m.followFor(7)
 
 		index := m.index()
-		timeline := index.Timeline()
 		m.checkLatest(index)
+		moment := func(period Period) time.Time {
+			offset := rapid.Int64Range(0, int64(period.To.Sub(period.From))).Draw(t, "offset")
+			return period.From.Add(time.Duration(offset))
+		}
+		tables := rapid.SampledFrom([][]string{nil, {modelTable}, {sideName}}).Draw(t, "tables")
+		timeline := index.Timeline(tables...)
 		if len(timeline.Periods) == 0 {
 			return // The clock has shown all its times twice.
 		}
 		period := rapid.SampledFrom(timeline.Periods).Draw(t, "period")
-		offset := rapid.Int64Range(0, int64(period.To.Sub(period.From))).Draw(t, "offset")
-		m.checkPromise(index, period.From.Add(time.Duration(offset)))
-		m.checkPromise(index, period.To)
-		m.checkListing(index, period)
+		for _, at := range []time.Time{period.From, moment(period), period.To} {
+			m.checkPromise(index, at, tables...)
+		}
+		if !slices.Contains(tables, sideName) {
+			m.checkListing(index, period)
+		}
+		if whole := (Period{From: timeline.Periods[0].From, To: timeline.end}); len(m.settings) == 1 {
+			m.checkListingWithGaps(index, Period{From: moment(whole), To: m.wallTime()})
+			m.checkSideListing(index, whole)
+		}
 	})
+}
+
+// Without outages, a gap belongs to the table or the partition that has caused it.
+func TestArchive_KeepsGapsToTheirTablesAndPartitions(t *testing.T) {
+	t.Parallel()
+	parent := t.TempDir()
+	rapid.Check(t, func(t *rapid.T) {
+		dir, err := os.MkdirTemp(parent, "")
+		must(t, err)
+		m := newModel(t, dir)
+		defer func() { must(t, errors.Join(m.writer.Close(), os.RemoveAll(dir))) }()
+		m.followFor(3)
+		whole := Period{From: m.wallTime()}
+		actions := m.actions()
+		for _, name := range []string{"fail", "promote", "slow round", "interrupt", "set the clock"} {
+			delete(actions, name)
+		}
+		if rapid.Bool().Draw(t, "has sound partitions") {
+			delete(actions, "trim")
+			delete(actions, "lose writes")
+		}
+		t.Repeat(actions)
+		m.pageEntries = 1000
+		m.followFor(1)
+		whole.To = m.writer.State().Decided
+
+		index := m.index()
+		gaps := m.checkListingWithGaps(index, whole)
+		for _, gap := range append(gaps, index.Timeline(modelTable).Gaps...) {
+			isSound := func(partition int) bool { return !m.partitions[partition].hadFault }
+			if len(gap.Partitions) == 0 || len(gap.Tables) > 0 || slices.ContainsFunc(gap.Partitions, isSound) {
+				t.Fatalf("the table %s has the gap %+v", modelTable, gap)
+			}
+		}
+		m.checkSideListing(index, whole)
+		if len(gaps) == 0 {
+			offset := rapid.Int64Range(0, int64(whole.To.Sub(whole.From))).Draw(t, "offset")
+			m.checkPromise(index, whole.From.Add(time.Duration(offset)), modelTable)
+		}
+	})
+}
+
+func TestArchive_NeedsNoBackupAfterADrop(t *testing.T) {
+	t.Parallel()
+	m := newModel(t, t.TempDir())
+	m.dropOrCreateSide()
+	m.writeSide(0)
+	m.followFor(5)
+	first := m.writer.State().Sources[0].File
+	m.dropOrCreateSide()
+	m.followFor(5)
+	must(t, m.writer.Close())
+	if sources := m.writer.State().Sources; len(sources) != 1 || sources[0].File != first {
+		t.Errorf("got the sources %v, want only %s", sources, first)
+	}
+	index := m.index()
+	timeline := index.Timeline()
+	if gaps := timeline.Gaps; len(gaps) != 1 || gaps[0].Describe() != `table "side"` || len(timeline.Periods) != 2 {
+		t.Fatalf("got the periods %v and the gaps %+v, want one gap for the table", timeline.Periods, gaps)
+	}
+	m.checkPromise(index, timeline.Periods[1].To)
+}
+
+func TestArchive_ListsAllChangesIfOnlyTheirTimesAreUncertain(t *testing.T) {
+	t.Parallel()
+	m := newModel(t, t.TempDir())
+	m.followFor(5)
+	before := m.wallTime()
+	m.write(0)
+	m.partitions[0].isDown = true
+	m.pass(30 * time.Second)
+	m.promote(0)
+	m.followFor(1)
+	must(t, m.writer.Close())
+	index := m.index()
+	gaps := m.checkListingWithGaps(index, Period{From: before, To: m.wallTime().Add(time.Second)})
+	if len(gaps) != 1 || !gaps[0].IsHarmless || gaps[0].Describe() != topology.PartitionID(0) {
+		t.Errorf("got the gaps %+v, want a harmless one for the partition", gaps)
+	}
+	// The time of the write follows this period.
+	m.checkListingWithGaps(index, Period{From: before, To: before.Add(10 * time.Second)})
+}
+
+func TestArchive_ListsTheOtherPartitionsWhileOneIsDown(t *testing.T) {
+	t.Parallel()
+	m := newModel(t, t.TempDir())
+	m.followFor(5)
+	m.partitions[0].isDown = true
+	since := m.wallTime().Add(time.Second / 2)
+	m.followFor(10)
+	must(t, m.writer.Close())
+	index, listed := m.index(), 0
+	gaps, err := index.RowChanges(t.Context(), []string{modelTable}, Period{From: since, To: m.wallTime()},
+		modelReader(index), func(RowChange) error { listed++; return nil })
+	if listed != 20 || len(gaps) != 1 || gaps[0].IsHarmless || err != nil {
+		t.Errorf("got %d changes, the gaps %+v and the error %v; want 20 and a gap", listed, gaps, err)
+	}
+}
+
+// A moment may lack MaxLoss of the writes, and "latest" may be MaxLoss before the last change, but not both.
+func TestArchive_RefusesAnEndThatLacksTwiceTheLoss(t *testing.T) {
+	t.Parallel()
+	for _, hasLastWrite := range []bool{true, false} {
+		m := newModel(t, t.TempDir())
+		m.followFor(5)
+		m.write(0)
+		m.partitions[0].isDown = true
+		m.pass(time.Second)
+		start := m.wallTime()
+		m.pass(800 * time.Millisecond)
+		m.promote(0)
+		if m.pass(time.Second); hasLastWrite {
+			m.write(1)
+		}
+		round := m.nextRound(0)
+		round.Start = start
+		_, err := m.writer.Append(round)
+		must(t, errors.Join(err, m.writer.Close()))
+		index := m.index()
+		m.checkEnd(index)
+		m.checkPromise(index, start)
+		if writes, err := m.restore(index, m.wallTime()); err == nil {
+			t.Errorf("the present has the writes %v, but partition 0 has %d", writes, len(m.partitions[0].writeTimes))
+		}
+	}
+}
+
+func TestArchive_StopsReadingOnceItsContextIsDone(t *testing.T) {
+	t.Parallel()
+	m := newModel(t, t.TempDir())
+	m.followFor(5)
+	must(t, m.writer.Close())
+	index := m.index()
+	ctx, cancel := context.WithCancel(t.Context())
+	err := index.ReadSource(ctx, m.writer.State().Sources[0], func(file io.Reader) error {
+		cancel()
+		if _, err := file.Read(make([]byte, 1)); err == nil {
+			t.Error("a read has succeeded")
+		}
+		return io.ErrClosedPipe
+	})
+	if !errors.Is(err, context.Canceled) {
+		t.Errorf("got the error %v from a source", err)
+	}
+
+	ctx, cancel = context.WithCancel(t.Context())
+	listed := 0
+	_, err = index.RowChanges(ctx, []string{modelTable}, index.Timeline().Periods[0], modelReader(index),
+		func(RowChange) error { listed++; cancel(); return nil })
+	if listed != 1 || !errors.Is(err, context.Canceled) {
+		t.Errorf("got %d changes and the error %v, want one", listed, err)
+	}
 }
 
 func TestArchive_OrdinaryEventsCauseNoGap(t *testing.T) {
@@ -213,8 +380,10 @@ func TestArchive_RefusesAnEndThatLacksItsOwnWrites(t *testing.T) {
 			}
 			m.checkEnd(index)
 			lastMinute := Period{From: end.Add(-time.Minute), To: end}
-			if gaps := index.Timeline().gapsIn(lastMinute); !gaps[len(gaps)-1].To.Equal(end) {
-				t.Errorf("a list of changes up to %v would report the gaps %v", end, gaps)
+			gaps, err := index.RowChanges(t.Context(), []string{modelTable}, lastMinute, modelReader(index),
+				func(RowChange) error { return nil })
+			if must(t, err); !gaps[len(gaps)-1].To.Equal(end) {
+				t.Errorf("a list of changes up to %v reports the gaps %v", end, gaps)
 			}
 			latest, err := index.Timeline().Latest()
 			must(t, err)

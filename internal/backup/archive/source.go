@@ -1,7 +1,6 @@
 package archive
 
 import (
-	"cmp"
 	"slices"
 	"time"
 )
@@ -40,7 +39,7 @@ func sourceOf(sources []Source, partition int) int {
 	return -1
 }
 
-// addSource ends the gap unless a partition has skipped entries during the export.
+// addSource adds an export, and removes those that it makes needless.
 func (s *State) addSource(added Source) {
 	all := append(slices.Clone(s.Sources), added)
 	if added.IsFull() {
@@ -56,14 +55,17 @@ func (s *State) addSource(added Source) {
 			s.Sources = append(s.Sources, source)
 		}
 	}
-	if len(s.partitionsWithoutSource()) == 0 {
-		s.Origin, s.Cause = cmp.Or(s.Origin, added.File), ""
-	}
+}
+
+// hasSource reports whether the archived entries of a partition continue an export.
+func (s *State) hasSource(partition int) bool {
+	i := sourceOf(s.Sources, partition)
+	return i >= 0 && s.Sources[i].After >= s.Partitions[partition].Skipped
 }
 
 func (s *State) partitionsWithoutSource() (indexes []int) {
-	for index, p := range s.Partitions {
-		if i := sourceOf(s.Sources, index); i < 0 || s.Sources[i].After < p.Skipped {
+	for index := range s.Partitions {
+		if !s.hasSource(index) {
 			indexes = append(indexes, index)
 		}
 	}
@@ -80,6 +82,9 @@ const (
 // NeededExport returns the export that should start now, without its file, or nil. The last round must be complete, so
 // that the archive has a position in every log.
 func (s *State) NeededExport() *Source {
+	if s.Disturbed == s.Rounds && s.Rounds > 0 {
+		return nil // Some primaries may not know of the event yet.
+	}
 	needed := &Source{After: s.Rounds, Began: s.Time}
 	if len(s.Sources) == 0 {
 		return needed
@@ -90,7 +95,9 @@ func (s *State) NeededExport() *Source {
 	case len(lacking) > 0 && len(lacking) < len(s.Partitions):
 		needed.Partitions = lacking // That ends the gap sooner than a full backup, even if one is due.
 		return needed
-	case len(lacking) > 0 || age >= fullBackupInterval || (s.IsIncomplete() && age >= incompleteBackupInterval):
+	case len(lacking) > 0 || s.hasEventForBackup():
+		return needed
+	case age >= fullBackupInterval || (s.IsIncomplete() && age >= incompleteBackupInterval):
 		return needed
 	}
 	return nil

@@ -28,15 +28,17 @@ type Timeline struct {
 	latest *placedSpan
 	// repeated has the times that the archive has twice.
 	repeated []Period
+	// end is the last time of any span.
+	end time.Time
 }
 
-// Timeline returns the periods and the gaps. It does not notice damage within a file before Verify.
-func (x *Index) Timeline() *Timeline {
-	t := &Timeline{spans: x.spans(), Periods: []Period{}, Gaps: []Gap{}}
+// Timeline returns the periods and the gaps of some tables, or else of the whole cluster. It does not notice damage
+// within a file before Verify.
+func (x *Index) Timeline(tables ...string) *Timeline {
+	t := &Timeline{spans: x.spans(tables), Periods: []Period{}, Gaps: []Gap{}}
 	var restorable []Period
-	var end time.Time
 	for _, s := range t.spans {
-		t.ClusterIDs, end = append(t.ClusterIDs, s.file.ClusterID), later(end, s.To)
+		t.ClusterIDs, t.end = append(t.ClusterIDs, s.file.ClusterID), later(t.end, s.To)
 		if s.Cause == "" {
 			restorable = append(restorable, s.Period)
 		}
@@ -48,21 +50,21 @@ func (x *Index) Timeline() *Timeline {
 	t.Incomplete = union(t.Incomplete)
 	slices.Sort(t.ClusterIDs)
 	t.ClusterIDs, t.repeated, restorable = slices.Compact(t.ClusterIDs), repeatedTimes(t.spans), union(restorable)
-	if last := latestSpan(t.spans); last != nil && end.After(last.To) { // The clock has yet to show these again.
-		t.repeated = append(t.repeated, Period{From: last.To, To: end})
+	if last := latestSpan(t.spans); last != nil && t.end.After(last.To) { // The clock has yet to show these again.
+		t.repeated = append(t.repeated, Period{From: last.To, To: t.end})
 	}
 	for _, repeated := range t.repeated {
 		restorable = without(restorable, repeated)
 	}
 	t.Periods = append(t.Periods, restorable...)
 	for i, p := range t.Periods {
-		between := Period{From: p.To, To: end}
+		between := Period{From: p.To, To: t.end}
 		if i+1 < len(t.Periods) {
 			between.To = t.Periods[i+1].From
 		}
 		if between.From.Before(between.To) {
-			cause, lacksFile := t.explain(between)
-			t.Gaps, t.LacksFile = append(t.Gaps, Gap{Period: between, Cause: cause}), t.LacksFile || lacksFile
+			gap, lacksFile := t.explain(between)
+			t.Gaps, t.LacksFile = append(t.Gaps, gap), t.LacksFile || lacksFile
 		}
 	}
 	return t
@@ -113,18 +115,33 @@ func repeatedTimes(spans []placedSpan) (repeated []Period) {
 	return union(repeated)
 }
 
-// explain returns why some moments of a period cannot be restored.
-func (t *Timeline) explain(p Period) (cause string, lacksFile bool) {
+// explain returns why some moments of a period cannot be restored, and what that affects.
+func (t *Timeline) explain(p Period) (gap Gap, lacksFile bool) {
+	gap.Period = p
 	if slices.ContainsFunc(t.repeated, p.overlaps) {
-		return "the archive has these times twice, because the archiver's clock was set back, " +
-			"or the directory has two clusters; only the newest moment works, so start a new directory", false
+		gap.Cause = "the archive has these times twice, because the archiver's clock was set back, " +
+			"or the directory has two clusters; only the newest moment works, so start a new directory"
+		return gap, false
 	}
+	var scopes []Scope
+	var explained []Period
 	for _, s := range t.spans {
-		if s.Cause != "" && s.overlaps(p) && (cause == "" || (s.lacksFile && !lacksFile)) {
-			cause, lacksFile = s.Cause, s.lacksFile
+		if s.Cause == "" || !s.overlaps(p) {
+			continue
+		}
+		if gap.Cause == "" || (s.lacksFile && !lacksFile) {
+			gap.Cause, lacksFile = s.Cause, s.lacksFile
+		}
+		scopes, explained = append(scopes, s.Scope), append(explained, s.Period)
+	}
+	// A time without a span affects everything, except for the last MaxLoss, which the archiver has yet to read.
+	if all := union(explained); len(all) == 1 && !all[0].From.After(p.From) {
+		if !all[0].To.Before(earlier(p.To, t.end)) && p.To.Sub(t.end) <= MaxLoss {
+			gap.Scope = joinScopes(scopes...)
 		}
 	}
-	return cmp.Or(cause, "the archive has no changes from that time"), lacksFile
+	gap.Cause = cmp.Or(gap.Cause, "the archive has no changes from that time")
+	return gap, lacksFile
 }
 
 // Latest returns the newest moment that can be restored, or an error if there is none. It is the end of the last
@@ -202,8 +219,11 @@ func (t *Timeline) find(at time.Time) (placedSpan, error) {
 		restores := func(s placedSpan) bool { return s.Cause == "" && s.contains(at) }
 		return t.spans[slices.IndexFunc(t.spans, restores)], nil
 	}
-	cause, _ := t.explain(Period{From: at.Add(-1), To: at.Add(1)})
-	err := fmt.Errorf("%s cannot be restored (%s)", FormatTime(at), cause)
+	gap, _ := t.explain(Period{From: at.Add(-1), To: at.Add(1)})
+	if !gap.IsEverything() && len(gap.Partitions) == 0 {
+		gap.Cause += "; the other tables can, with --table"
+	}
+	err := fmt.Errorf("%s cannot be restored (%s)", FormatTime(at), gap.Cause)
 	switch {
 	case len(t.Periods) == 0 || at.Equal(latestSpan(t.spans).To):
 		// The time is not rounded, because no period has it if the archiver's clock was set back.

@@ -26,6 +26,9 @@ import (
 //
 // A primary logs the consequences of such an event only after it has the event's version. A response with pages
 // therefore has no entry from after one.
+//
+// A reader that sets ChangesRequest.Continues gets its pages after a drop, a restore or a loss too, because the other
+// tables and partitions are not affected. The response says which ones are.
 
 const (
 	// changesTimeout limits a request for changes. roundTimeout leaves it the time for step 2.
@@ -62,6 +65,7 @@ func (m *Manager) exportChanges(ctx context.Context, request tablebackup.Changes
 	known := request
 	if request.Version == 0 {
 		known.Version, known.Positions = t.Version, make([]tablebackup.Position, len(t.Partitions))
+		known.Continues = false // The first positions must follow every event up to the response's version.
 	}
 	var read roundResult
 	if findInterruption(t, known) == "" {
@@ -72,8 +76,9 @@ func (m *Manager) exportChanges(ctx context.Context, request tablebackup.Changes
 	}
 
 	changes := tablebackup.Changes{Format: tablebackup.Version, Version: t.Version, Partitions: len(t.Partitions)}
+	changes.Lost = lostPartitions(t, known)
 	if t.Version != request.Version {
-		changes.Catalog = &tablebackup.Catalog{Hash: t.Hash}
+		changes.Catalog = &tablebackup.Catalog{Hash: t.Hash, Dropped: droppedTables(t, known)}
 		for _, table := range t.Tables {
 			changes.Catalog.Tables = append(changes.Catalog.Tables, *table)
 		}
@@ -102,35 +107,54 @@ func (m *Manager) topologyAfter(ctx context.Context, version uint64) (*topology.
 	return t, nil
 }
 
-// findInterruption describes an event that t has and the reader has not seen, and that no log describes. It returns ""
-// if there is none.
+// findInterruption describes an event that t has and the reader has not seen, and after which the reader cannot
+// continue. It returns "" if there is none.
 func findInterruption(t *topology.Topology, known tablebackup.ChangesRequest) string {
 	if len(t.Partitions) != len(known.Positions) {
 		return fmt.Sprintf("the partitions have changed from %d to %d", len(known.Positions), len(t.Partitions))
 	}
-	for _, p := range t.Partitions {
-		// The log may still have the reader's position. It then shows no sign of the later writes that it has lost,
-		// although an export may have them.
-		if p.LossIndex > known.Version {
-			return p.ID + " may have lost acknowledged writes"
-		}
+	if len(t.DroppedTables) == topology.MaxDroppedTables && t.DroppedTables[0].Index > known.Version {
+		return "more tables were dropped than the cluster remembers"
+	}
+	if known.Continues {
+		return ""
+	}
+	if lost := lostPartitions(t, known); len(lost) > 0 {
+		return t.Partitions[lost[0]].ID + " may have lost acknowledged writes"
 	}
 	for _, table := range t.Tables {
 		if table.RestoredAt > known.Version {
 			return fmt.Sprintf("a restore has replaced %s %q", table.Options.Kind(), table.Name)
 		}
 	}
+	if dropped := droppedTables(t, known); len(dropped) > 0 {
+		return fmt.Sprintf("%q was dropped", dropped[0].Name)
+	}
+	return ""
+}
+
+// lostPartitions returns the indexes of the partitions with a loss that the reader has not seen.
+func lostPartitions(t *topology.Topology, known tablebackup.ChangesRequest) (indexes []int) {
+	for i, p := range t.Partitions {
+		// The log may still have the reader's position. It then shows no sign of the later writes that it has lost,
+		// although an export may have them.
+		if p.LossIndex > known.Version {
+			indexes = append(indexes, i)
+		}
+	}
+	return indexes
+}
+
+// droppedTables returns the drops that the reader has not seen.
+func droppedTables(t *topology.Topology, known tablebackup.ChangesRequest) (drops []topology.DroppedTable) {
 	for _, dropped := range t.DroppedTables {
 		// A name with a control character is one in storage. Unless its restore was discarded, the table's own name
 		// has a record too.
 		if dropped.Index > known.Version && dropped.Name >= " " {
-			return fmt.Sprintf("%q was dropped", dropped.Name)
+			drops = append(drops, dropped)
 		}
 	}
-	if len(t.DroppedTables) == topology.MaxDroppedTables && t.DroppedTables[0].Index > known.Version {
-		return "more tables were dropped than the cluster remembers"
-	}
-	return ""
+	return drops
 }
 
 // encodeChanges returns the JSON form of a response, with those pages of a round that fit.

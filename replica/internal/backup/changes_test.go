@@ -45,6 +45,11 @@ func TestFindInterruption_NamesOnlyWhatNoLogDescribes(t *testing.T) {
 		if !strings.Contains(got, test.want) || (got == "") != (test.want == "") {
 			t.Errorf("%s: got %q, want %q", name, got, test.want)
 		}
+		known.Continues = true
+		affectsAll := name == "split" || name == "forgotten drops"
+		if got := findInterruption(cluster, known); (got != "") != affectsAll {
+			t.Errorf("%s: a reader that continues gets %q", name, got)
+		}
 	}
 }
 
