@@ -26,10 +26,16 @@ type changeReader struct {
 	gaps    []string
 }
 
-// newChangeReader returns a reader that has the current position of each partition.
+// newChangeReader returns a reader that has the current position of each partition. The nodes keep nothing for it.
 func newChangeReader(t *testing.T, s *service.Service) *changeReader {
 	t.Helper()
+	return newNamedReader(t, s, "")
+}
+
+func newNamedReader(t *testing.T, s *service.Service, name string) *changeReader {
+	t.Helper()
 	r := &changeReader{t: t, changes: make(map[string][]tablebackup.Change)}
+	r.request.Reader = name
 	first := r.read(s)
 	if first.Catalog == nil || len(first.EmptyMachine) == 0 || len(r.gaps) != first.Partitions {
 		t.Fatalf("the first response has the catalog %v and %d gaps", first.Catalog, len(r.gaps))

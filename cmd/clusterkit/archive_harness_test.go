@@ -115,14 +115,14 @@ func (l *lockedText) String() string {
 
 const depotPartitions = 4
 
-// newDepot starts the cluster, but not the archiver. The logs keep only 1 MiB on each node.
+// newDepot starts the cluster, but not the archiver. Each node keeps 1 MiB of its logs in memory, and 8 on disk.
 func newDepot(t *testing.T, nodes, partitions int, prepare ...func(*depot)) *depot {
 	d := &depot{t: t, dir: filepath.Join(t.TempDir(), "archive"), stopArchiver: func() {}}
 	for _, f := range prepare {
 		f(d)
 	}
 	d.Cluster = clustertest.NewCluster(t, nodes, func(node *clusterkit.ClusterKit) (app depotNode) {
-		mustSucceed(t, replica.Configure(node, replica.NodeOptions{RetainBytes: 1 << 20}))
+		mustSucceed(t, replica.Configure(node, replica.NodeOptions{RetainBytes: 1 << 20, CatchUpBytes: 8 << 20}))
 		app.stock = replica.New[int](node, "stock", replica.Options{})
 		app.audit = replica.New[int](node, "audit", replica.Options{})
 		app.notes = replica.New[string](node, "notes", replica.Options{})
@@ -278,8 +278,8 @@ func (d *depot) markOf(key string) (found mark) {
 
 // overflowLog writes more to the partition of a hash tag than its replicas keep.
 func (d *depot) overflowLog(tag string) {
-	for i := range 24 {
-		mustSucceed(d.t, d.app().notes.Set(d.t.Context(), "{"+tag+"}", fmt.Sprint(i, strings.Repeat(".", 64<<10))))
+	for i := range 40 {
+		mustSucceed(d.t, d.app().notes.Set(d.t.Context(), "{"+tag+"}", fmt.Sprint(i, strings.Repeat(".", 256<<10))))
 	}
 }
 

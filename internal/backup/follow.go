@@ -25,8 +25,8 @@ import (
 const (
 	// roundInterval is how many writes a disaster can take from the archive.
 	roundInterval = time.Second
-	// roundRetryInterval is the pause after a failure. It is short, because the logs are: at 16,000 writes a second,
-	// they reach back about 7 s by default.
+	// roundRetryInterval is the pause after a failure. It is short, because a restarted node has only its newest
+	// entries, and keeps no others until it hears of the archiver.
 	roundRetryInterval = 200 * time.Millisecond
 	// firstRoundTimeout is how long a round waits before it asks another node. It exceeds what a failover costs a
 	// round. Later attempts get responseTimeout.
@@ -51,6 +51,7 @@ type archiver struct {
 	writer     *archive.Writer
 	logger     *slog.Logger
 	metrics    *archiverMetrics
+	pace       pace
 
 	// lastEnd is the End of the last stored round, and lastEndElapsed is the same moment with a monotonic clock.
 	lastEnd, lastEndElapsed time.Time
@@ -165,7 +166,7 @@ func (a *archiver) runRound(ctx context.Context) time.Duration {
 	if round.Version != oldVersion {
 		a.refreshAddresses(ctx)
 	}
-	return roundInterval - time.Since(started)
+	return a.pace.nextInterval(started) - time.Since(started)
 }
 
 // storeRound asks for the next changes, and appends them. hasMore means that the next round is due now.
@@ -173,7 +174,9 @@ func (a *archiver) storeRound(ctx context.Context) (round archive.Round, hasMore
 	state := a.writer.State()
 	response := archive.Response{Exported: a.finishedExport()}
 	started := time.Now()
-	page, changes, err := a.readChanges(ctx, state.Request())
+	request := state.Request()
+	request.Reader = a.writer.Name()
+	page, changes, err := a.readChanges(ctx, request)
 	if err != nil {
 		a.client.SwitchNode()
 		return round, false, err
@@ -195,6 +198,7 @@ func (a *archiver) storeRound(ctx context.Context) (round archive.Round, hasMore
 		return round, false, fmt.Errorf("write to the archive: %w", err)
 	}
 	a.lastEnd, a.lastEndElapsed = end, ended
+	a.pace.add(round.Pages)
 	if round.EndsExport() {
 		a.stopExport()
 	}

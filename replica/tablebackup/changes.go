@@ -11,7 +11,7 @@ import (
 //
 // Suppose that an archiver has read partition 3 up to entry 900. A second later, it sends that position, together with
 // those of all other partitions, as the cursor of an export. The node asks each primary for the entries that follow,
-// and responds with one Page for each. The cluster remembers nothing of this, so any node can serve the next request.
+// and responds with one Page for each. Any node can serve the next request.
 
 // The cursors that a client may build. All others are opaque.
 const (
@@ -34,6 +34,9 @@ type ChangesRequest struct {
 	// Continues means that the reader takes drops, restores and losses from Changes.Catalog and Changes.Lost, and wants
 	// pages despite those. A node of release 0.1.0 ignores it, and responds with an Interruption.
 	Continues bool `json:"continues,omitempty"`
+	// Reader, unless it is empty, asks the nodes to keep what follows Positions, as far as their disks allow. That ends
+	// with the next request of that name, or after ten minutes.
+	Reader string `json:"reader,omitempty"`
 }
 
 // Cursor returns the cursor of an export whose only chunk is a Changes.
@@ -50,7 +53,7 @@ type Selection struct {
 func (s Selection) Cursor() string { return encodeCursor(partitionsCursorPrefix, s) }
 
 func encodeCursor(prefix string, request any) string {
-	encoded, _ := json.Marshal(request) // Both types have only numbers.
+	encoded, _ := json.Marshal(request) // Both types always have a JSON form.
 	return prefix + string(encoded)
 }
 

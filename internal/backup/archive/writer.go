@@ -117,6 +117,9 @@ func exists(path string) bool {
 	return !errors.Is(err, fs.ErrNotExist)
 }
 
+// Name identifies the archive, also across restarts. It is empty before the first Append of a new one.
+func (w *Writer) Name() string { return w.last.summary.Archive }
+
 // State returns the state after the last round. It is valid until the next Append, and must not be modified.
 func (w *Writer) State() *State { return &w.last.state }
 

@@ -16,6 +16,7 @@ import (
 	"context"
 	"encoding/json"
 	"fmt"
+	"sync/atomic"
 	"time"
 
 	"github.com/skshohagmiah/clusterkit/internal/attach"
@@ -57,6 +58,8 @@ type Manager struct {
 	host     Host
 	router   *router.Router
 	machines Machines
+	// lastRound says how each node has responded in the last round of any reader, or is nil.
+	lastRound atomic.Pointer[map[string]nodeOutcome]
 }
 
 // NewManager returns a Manager that sends its requests through r.
@@ -92,8 +95,12 @@ func (m *Manager) exportChunk(ctx context.Context, w walk) (data json.RawMessage
 	isFirst := w.FirstVersion == 0
 	chunk := tablebackup.Chunk{Format: tablebackup.Version}
 	started := time.Now()
-	for size := 0; size < chunkBytes && !w.done() && time.Since(started) < chunkFillTime; {
-		if err := w.addPart(ctx, m.router, &chunk); err != nil {
+	var ahead firstPages
+	for size := 0; size < chunkBytes && !w.done() && (time.Since(started) < chunkFillTime || len(ahead) > 0); {
+		if len(ahead) == 0 {
+			ahead = w.readAhead(ctx, m.router, expectedParts(len(chunk.Parts), size))
+		}
+		if err := w.addPart(ctx, m.router, ahead, &chunk); err != nil {
 			return nil, "", err
 		}
 		part := chunk.Parts[len(chunk.Parts)-1]
@@ -103,6 +110,7 @@ func (m *Manager) exportChunk(ctx context.Context, w walk) (data json.RawMessage
 				return nil, "", tableerr.Outcome(false, err)
 			}
 			w.startNextMachine(m.host.Topology())
+			clear(ahead)
 		}
 	}
 	if isFirst || w.done() {

@@ -69,7 +69,7 @@ func (m *Manager) exportChanges(ctx context.Context, request tablebackup.Changes
 	}
 	var read roundResult
 	if findInterruption(t, known) == "" {
-		read = readRound(roundCtx, m.router, known.Positions)
+		read = m.readRound(roundCtx, t, readerOf(request), known.Positions)
 		if t, err = m.topologyAfter(ctx, read.version); err != nil {
 			return nil, err
 		}

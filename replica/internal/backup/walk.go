@@ -100,12 +100,12 @@ func (w *walk) passLength() int {
 	return w.Count
 }
 
-// nextPartition returns the first partition that the pass has not begun. There must be one.
-func (w *walk) nextPartition() int {
+// partitionAt returns the partition that the pass reads after so many others. There must be one.
+func (w *walk) partitionAt(step int) int {
 	if w.Selection != nil {
-		return w.Selection.Partitions[w.Next]
+		return w.Selection.Partitions[step]
 	}
-	return w.Next
+	return step
 }
 
 // checkSelection returns topology.ErrConflict if the walk has a selection for another number of partitions.
@@ -117,16 +117,18 @@ func (w *walk) checkSelection(count int) error {
 		topology.ErrConflict, w.Selection.Count, count)
 }
 
-// addPart appends the next part to a chunk. The walk must not be done.
-func (w *walk) addPart(ctx context.Context, r *router.Router, chunk *tablebackup.Chunk) error {
+// addPart appends the next part to a chunk. It uses up a page of ahead if it can. The walk must not be done.
+func (w *walk) addPart(ctx context.Context, r *router.Router, ahead firstPages, chunk *tablebackup.Chunk) error {
 	for {
 		shard, err := w.currentShard(ctx, r)
 		if err != nil {
 			return err
 		}
-		var page protocol.Response
 		w.Position.Machine = w.Machine.Name
-		err = r.SendToShard(ctx, shard, &protocol.Request{Op: protocol.OpExport, Export: w.Position}, &page)
+		page, isRead := ahead[shard]
+		if delete(ahead, shard); !isRead {
+			err = r.SendToShard(ctx, shard, &protocol.Request{Op: protocol.OpExport, Export: w.Position}, &page)
+		}
 		w.Version = max(w.Version, page.TopologyVersion)
 		switch {
 		case errors.Is(err, tableerr.ErrSplit):
@@ -174,7 +176,7 @@ func (w *walk) currentShard(ctx context.Context, r *router.Router) (router.Shard
 	w.FirstVersion = cmp.Or(w.FirstVersion, w.Version)
 	w.Count = cmp.Or(w.Count, routes.PartitionCount())
 	if len(w.Pending) == 0 {
-		w.Pending = append(w.Pending, router.Shard{Partition: w.nextPartition(), Count: w.Count})
+		w.Pending = append(w.Pending, router.Shard{Partition: w.partitionAt(w.Next), Count: w.Count})
 		w.Next++
 	}
 	shard := w.Pending[len(w.Pending)-1]

@@ -63,6 +63,8 @@ func (r *Request) AppendTo(b []byte) []byte {
 	case OpReadLog:
 		b = replog.AppendPosition(b, r.After)
 		b = replog.AppendPosition(b, r.Through)
+	case OpReadLogs:
+		b = r.Logs.appendTo(b)
 	case OpWrite:
 		b = r.Write.appendTo(b)
 	case OpMethod:
@@ -121,6 +123,8 @@ func (r *Request) Decode(b []byte) error {
 	case OpReadLog:
 		r.After = replog.DecodePosition(&d)
 		r.Through = replog.DecodePosition(&d)
+	case OpReadLogs:
+		r.Logs.decode(&d)
 	case OpWrite:
 		r.Write.decode(&d)
 	case OpMethod:

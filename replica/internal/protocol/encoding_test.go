@@ -6,6 +6,7 @@ import (
 	"math"
 	"reflect"
 	"slices"
+	"strings"
 	"testing"
 	"time"
 
@@ -24,6 +25,7 @@ var optionalFields = map[string][]Op{
 	"Filter":   {OpChanges},
 	"After":    {OpWatchKey, OpGetStale, OpScan, OpChanges, OpReadLog},
 	"Through":  {OpReadLog},
+	"Logs":     {OpReadLogs},
 	"Revision": {OpWatchKey},
 	"NoWait":   {OpWatchKey, OpScan, OpChanges},
 	"Write":    {OpWrite, OpMethod},
@@ -122,7 +124,7 @@ func checkRoundTrip(t rapid.TB, want, got message) {
 
 func TestRequest_EveryFieldSurvivesARoundTrip(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
-		for op := OpGet; op <= OpReadLog; op++ {
+		for op := OpGet; op <= OpReadLogs; op++ {
 			checkRoundTrip(t, newRequest(op, randomSource(t)), newRequest(OpMethod, counter()))
 		}
 	})
@@ -132,22 +134,45 @@ func TestResponse_EveryFieldSurvivesARoundTrip(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) { checkRoundTrip(t, newResponse(randomSource(t)), newResponse(counter())) })
 }
 
+func TestLogPages_SurviveARoundTrip(t *testing.T) {
+	rapid.Check(t, func(t *rapid.T) {
+		want := LogPages{
+			{Partition: 7, Age: time.Second, Response: *newResponse(randomSource(t))},
+			{Partition: 2, Response: *newResponse(counter())},
+		}
+		encoded := want.Encode()
+		if got, err := DecodeLogPages(encoded); err != nil || !reflect.DeepEqual(got, want) {
+			t.Fatalf("got %+v, %v\nwant %+v", got, err, want)
+		}
+		if _, err := DecodeLogPages(encoded[:len(encoded)-1]); !errors.Is(err, wire.ErrMalformed) {
+			t.Fatalf("got %v for a part of the pages, want ErrMalformed", err)
+		}
+	})
+}
+
 // samples returns a response, and a request for each operation.
 func samples() []message {
 	messages := []message{newResponse(counter())}
-	for op := OpGet; op <= OpReadLog; op++ {
+	for op := OpGet; op <= OpReadLogs; op++ {
 		messages = append(messages, newRequest(op, counter()))
 	}
 	return messages
 }
 
 func TestEncoding_MatchesTheGoldenFile(t *testing.T) {
-	var got []byte
+	var got, logs []byte
 	for _, m := range samples() {
-		got = fmt.Appendf(got, "%+v\n%x\n\n", m, m.AppendTo(nil))
+		if r, ok := m.(*Request); ok && r.Op == OpReadLogs {
+			logs = fmt.Appendf(logs, "%+v\n%x\n\n", r.Logs, r.AppendTo(nil))
+		} else { // The released file does not have that field.
+			text := strings.Replace(fmt.Sprintf("%+v", m), fmt.Sprintf(" Logs:%+v", Logs{}), "", 1)
+			got = fmt.Appendf(got, "%s\n%x\n\n", text, m.AppendTo(nil))
+		}
 		checkRoundTrip(t, m, reflect.New(reflect.TypeOf(m).Elem()).Interface().(message))
 	}
 	golden.Format(t, "testdata/v7.golden", got)
+	pages := LogPages{{Partition: 3, Age: time.Second, Response: *newResponse(counter())}}
+	golden.Format(t, "testdata/v7-logs.golden", fmt.Appendf(logs, "%+v\n%x\n", pages, pages.Encode()))
 	golden.Constants(t, "testdata/v7-constants.golden", "protocol.go", "Op", "Status", "Always", "If")
 	golden.Constants(t, "testdata/v7-log-changes.golden", "log.go", "Log")
 }

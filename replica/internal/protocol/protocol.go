@@ -1,7 +1,7 @@
 // Package protocol defines the requests and responses of tables. Nodes and clients use the same ones.
 //
-// A request concerns one partition and goes to its primary. It carries nothing that is copied into the
-// log unchecked: the primary evaluates it and replicates the effects.
+// A request concerns one partition and goes to its primary; OpReadLogs is the exception. It carries nothing that is
+// copied into the log unchecked: the primary evaluates it and replicates the effects.
 package protocol
 
 import (
@@ -113,6 +113,7 @@ const (
 	//
 	// With Through, the request may go to any replica, and the response has no Clock.
 	OpReadLog
+	// The next one is OpReadLogs.
 )
 
 // Key identifies a record.
@@ -159,7 +160,7 @@ type Request struct {
 	// NoWait makes OpWatchKey and OpChanges respond immediately, even if they have no records.
 	NoWait bool
 	// ValueLimit, unless it is 0, makes OpGet and OpGetStale respond with StatusTooLarge instead of a value
-	// that has more bytes.
+	// that has more bytes. A node also sets it to the size of the page in each OpReadLog of an OpReadLogs.
 	ValueLimit int
 	// LockID, unless it is 0, is the ID for the lock of an OpGetForUpdate. A sender that chooses a random ID can
 	// release the lock without having received the response.
@@ -168,6 +169,8 @@ type Request struct {
 	Priority Priority
 	// Through, unless it is zero, is the Position of the primary's StatusCompacted. An OpReadLog ends there.
 	Through replog.Position
+	// Logs is for OpReadLogs.
+	Logs Logs
 }
 
 // Method names a function that is registered on the nodes, and holds its encoded argument.

@@ -32,7 +32,10 @@ func (r *Response) OnlyRecord() (*Record, error) {
 func (op Op) IsWatch() bool { return op == OpWatchKey || op == OpChanges || op == OpWatchQuery }
 
 // IsBackup reports whether the operation reads all tables.
-func (op Op) IsBackup() bool { return op == OpExport || op == OpReadLog }
+func (op Op) IsBackup() bool { return op == OpExport || op.ReadsLogs() }
+
+// ReadsLogs reports whether the operation belongs to a backup that follows the logs.
+func (op Op) ReadsLogs() bool { return op == OpReadLog || op == OpReadLogs }
 
 // IsQuery reports whether the operation reads a state machine.
 func (op Op) IsQuery() bool { return op == OpQuery || op == OpWatchQuery }

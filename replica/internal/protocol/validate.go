@@ -88,6 +88,8 @@ func (r *Request) Validate() *Error {
 	switch r.Op {
 	case OpGet, OpGetStale, OpExport, OpReadLog:
 		return nil
+	case OpReadLogs:
+		return r.Logs.validate(r.PartitionCount)
 	case OpGetForUpdate:
 		return r.validateGetForUpdate()
 	case OpWatchKey, OpDescribe:

@@ -36,6 +36,9 @@ func TestHashTag_FollowsRedisCluster(t *testing.T) {
 // validRequest returns a request that is valid for the operation.
 func validRequest(op Op) *Request {
 	r := &Request{Op: op, Keys: []Key{{}}, Write: Write{Calls: []Call{{}}}}
+	if op == OpReadLogs {
+		r.PartitionCount, r.Logs = 1, Logs{Positions: []LogPosition{{}}, MaxBytes: 1}
+	}
 	if op == OpWrite {
 		r.Write.Mutations = []Mutation{{}}
 		r.Write.Reads = []Read{{}}
@@ -114,7 +117,10 @@ func TestValidate_RejectsMalformedRequests(t *testing.T) {
 		damage func(r *Request)
 	}{
 		"no operation":      {OpGet, func(r *Request) { r.Op = 0 }},
-		"unknown operation": {OpGet, func(r *Request) { r.Op = OpReadLog + 1 }},
+		"unknown operation": {OpGet, func(r *Request) { r.Op = OpReadLogs + 1 }},
+		"logs without room": {OpReadLogs, func(r *Request) { r.Logs.MaxBytes = 0 }},
+		"a log twice":       {OpReadLogs, func(r *Request) { r.Logs.Positions = make([]LogPosition, 2) }},
+		"no such log":       {OpReadLogs, func(r *Request) { r.Logs.Positions = []LogPosition{{Partition: 1}} }},
 		"truncated replay": {OpWrite, func(r *Request) {
 			r.Write.Reads, r.Write.Mutations, r.Write.Scope.Table = nil, nil, "m"
 			r.Write.Log = LogChange{Kind: LogReplay, Data: []byte{1, 5}}

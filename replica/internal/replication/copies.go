@@ -14,13 +14,14 @@ func (n *Node) CatchUpLog() *catchup.Log { return n.catchUpLog }
 // HasCatchUpTasks reports whether the next Effects have CatchUpTasks. AppendMessages can start one.
 func (n *Node) HasCatchUpTasks() bool { return len(n.effects.CatchUpTasks) > 0 }
 
-// neededAfter returns the index after which another replica may lack committed entries, or math.MaxUint64.
+// neededAfter returns the index after which another replica or a reader may lack committed entries, or math.MaxUint64.
 func (p *Partition) neededAfter() uint64 {
 	n := p.node
 	needed := uint64(math.MaxUint64)
 	if n.topology == nil || p.index >= len(n.topology.Partitions) || p.state != partitionActive {
 		return needed
 	}
+	needed = n.readers.neededAfter(p.index)
 	for _, r := range n.topology.Partitions[p.index].Replicas {
 		if r.State == topology.ReplicaInSync || r.Node == n.config.NodeID {
 			continue

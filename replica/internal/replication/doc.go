@@ -34,4 +34,5 @@
 //	a primary's epoch   primary.go    log rotation   wal.go
 //	backpressure        usage.go      snapshots      snapshot.go
 //	splits              topology.go   checkpoints    checkpoint.go
+//	archivers           readers.go
 package replication

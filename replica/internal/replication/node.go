@@ -131,6 +131,7 @@ type Node struct {
 	trimThreshold int
 	// starved are the followers that have dropped entries.
 	starved worklist.Queue
+	readers readers
 
 	// Each component owns its state. components.go connects them to the node.
 	lag        *lag.Monitor
@@ -188,6 +189,7 @@ func (n *Node) request(c fsm.Command) { n.effects.Requests = append(n.effects.Re
 // Tick does the work that depends on time. Call it every uptime.TickInterval.
 func (n *Node) Tick() {
 	n.lag.Tick()
+	n.readers.expire(n.clock.Now())
 	for _, p := range n.partitions {
 		if p == nil {
 			continue

@@ -52,8 +52,8 @@ func (r *Replica) at(index uint64) Position {
 	return Position{Epoch: r.catchUpLog[r.catchUpLog.search(index)].Epoch, Index: index}
 }
 
-// has reports whether a follower whose log ends at p can continue from the catch-up log or from the log.
-func (r *Replica) has(p Position) bool {
+// Has reports whether a follower whose log ends at p can continue from the catch-up log or from the log.
+func (r *Replica) Has(p Position) bool {
 	return r.Oldest() <= p.Index && p.Index <= r.log.Last().Index && r.at(p.Index) == p
 }
 

@@ -216,7 +216,7 @@ func (r *Replica) HandleAck(f *Follower, ack *Ack) bool {
 	}
 	base := r.Oldest()
 	switch {
-	case r.has(rejection.Committed):
+	case r.Has(rejection.Committed):
 		f.restartAt(max(rejection.Committed.Index, f.Match))
 	case rejection.Committed.Index < base && rejection.PrevIndex > base:
 		// The follower may have entries that it does not know to be committed.

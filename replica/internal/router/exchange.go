@@ -132,7 +132,7 @@ func (x *Exchange) Attempt(ctx context.Context, routes Routes) Step {
 			}
 		}
 	}
-	if err := r.sendToNode(ctx, routes, node, x.target, request, x.response); err != nil {
+	if err := r.SendToNode(ctx, routes, node, x.target, request, x.response); err != nil {
 		return x.handleFailure(ctx, routes, node, err)
 	}
 	return x.handleResponse()

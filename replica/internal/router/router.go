@@ -255,8 +255,8 @@ func (r *Router) Pause(ctx context.Context, used Routes, delay time.Duration) {
 	}
 }
 
-// sendToNode makes one attempt.
-func (r *Router) sendToNode(
+// SendToNode makes one attempt to send a valid request. The caller must check the status of the response.
+func (r *Router) SendToNode(
 	ctx context.Context, routes Routes, node string, target Shard,
 	request *protocol.Request, response *protocol.Response,
 ) error {

@@ -44,7 +44,7 @@ func (r *Router) SendToReplica(
 	}
 	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
-	return r.sendToNode(ctx, routes, node, target, request, response)
+	return r.SendToNode(ctx, routes, node, target, request, response)
 }
 
 // SendStale sends an OpGet for one key to a replica that has every write that was acknowledged more than

@@ -16,6 +16,9 @@ import (
 // catchUpLogDir implements catchup.Files with a directory, which the first write creates.
 type catchUpLogDir string
 
+// CatchUpFiles returns the files of the engine's catch-up log.
+func (s *Server) CatchUpFiles() catchup.Files { return s.catchUpLogDir() }
+
 func (s *Server) catchUpLogDir() catchUpLogDir {
 	return catchUpLogDir(filepath.Join(Dir(s.config.Options.DataDir), "catchup"))
 }

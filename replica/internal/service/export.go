@@ -250,7 +250,7 @@ func (s *Service) openTables(ctx context.Context, request *protocol.Request) (pa
 	return &tablePager{Export: before.Export, header: header, names: newTableNames(t)}, protocol.Response{}
 }
 
-// submitExport passes an OpExport to the engine, and returns the complete operation.
+// submitExport passes an OpExport or an OpReadLog to the engine, and returns the complete operation.
 func (s *Service) submitExport(ctx context.Context, request *protocol.Request) *tablestate.Operation {
 	in := s.newLocalIncoming(request)
 	in.Context = in

@@ -42,7 +42,7 @@ type incoming struct {
 	method *combiner.Modification
 	// proposal is set if the request is a command of a state machine.
 	proposal *machine.Proposal
-	// cancelRead is set while the service reads the page of an OpExport, or runs a query.
+	// cancelRead is set while the service reads pages for a backup, or runs a query.
 	cancelRead context.CancelFunc
 	// awaitsCatalog means that the sender has a later topology, whose catalog applies when it arrives.
 	awaitsCatalog bool
@@ -77,9 +77,6 @@ func (in *incoming) respond() {
 	if in.table != nil {
 		in.Response.Clock += in.table.ClockOffset
 		in.Response.RestoredAt = in.table.RestoredAt
-	}
-	if in.Tail != nil {
-		in.service.packTail(in.Tail, &in.Response)
 	}
 	in.finishMeasurement()
 	in.endSpan()
@@ -181,6 +178,9 @@ func (s *Service) prepare(in *incoming) disposition {
 	}
 	if in.Request.Op == protocol.OpExport {
 		return s.startExport(in)
+	}
+	if in.Request.Op.ReadsLogs() {
+		return s.startLogRead(in)
 	}
 	c := s.latestCatalog()
 	isBehind := c.topology.Version < in.Request.TopologyVersion

@@ -14,7 +14,7 @@ import (
 // startMeasurement makes Complete count a valid request.
 func (s *Service) startMeasurement(in *incoming) {
 	// A backup that follows the logs asks each partition all the time, which would hide the application's calls.
-	isMaintenance := in.Request.Write.Log.Kind > protocol.LogCommand || in.Request.Op == protocol.OpReadLog
+	isMaintenance := in.Request.Write.Log.Kind > protocol.LogCommand || in.Request.Op.ReadsLogs()
 	if s.running.Load() && in.Request.Op != protocol.OpDescribe && !isMaintenance {
 		s.counters.Start(&in.measurement, &in.Request, s.server.Now())
 	}
@@ -28,7 +28,7 @@ func (in *incoming) finishMeasurement() {
 }
 
 func (s *Service) countGiveUp(request *protocol.Request, err error) {
-	if s.running.Load() && request.Op != protocol.OpReadLog {
+	if s.running.Load() && !request.Op.ReadsLogs() {
 		s.counters.CountFailedCall(request, err)
 	}
 }

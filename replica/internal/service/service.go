@@ -69,6 +69,8 @@ type Service struct {
 	// snapshots holds the exports of local partitions. exportSlots is a semaphore for reading them.
 	snapshots   idleSnapshots
 	exportSlots chan struct{}
+	// logSlots is a semaphore for reading pages of the logs.
+	logSlots chan struct{}
 	// loggedSinceExport is set by each write to the log, and cleared by each page of an export.
 	loggedSinceExport atomic.Bool
 	// catalog and accepted cache the results of latestCatalog and isAccepted.
@@ -118,6 +120,7 @@ func newService(node attach.Host) *Service {
 	s.untestedPebble = storage.UntestedPebble()
 	s.possibleLosses.Limit = math.MaxInt // A dropped call would hide a loss, and failovers are rare.
 	s.exportSlots = make(chan struct{}, maxExportPages)
+	s.logSlots = make(chan struct{}, maxLogPages)
 	config := router.NodeConfig(node)
 	config.Transport = localTransport{Transport: config.Transport, service: s}
 	config.OnGiveUp = s.countGiveUp

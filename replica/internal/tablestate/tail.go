@@ -2,11 +2,13 @@ package tablestate
 
 import (
 	"bytes"
+	"cmp"
 	"time"
 
 	"github.com/skshohagmiah/clusterkit/replica/internal/format"
 	"github.com/skshohagmiah/clusterkit/replica/internal/kv"
 	"github.com/skshohagmiah/clusterkit/replica/internal/protocol"
+	"github.com/skshohagmiah/clusterkit/replica/internal/replication/catchup"
 	"github.com/skshohagmiah/clusterkit/replica/internal/replog"
 )
 
@@ -16,16 +18,21 @@ import (
 // that the primary has applied entry 950. An OpReadLog takes the entries 901 to 950 from the log in memory, and is
 // complete. Entries are immutable, so the driver decodes them outside the engine; see Tail.
 //
-// The engine keeps nothing for a reader, so a slow one costs no memory. One that comes too late learns that there is a
-// gap, and where the log ends now. It then exports the partition again.
+// A slow reader costs no memory. The catch-up log keeps older entries for it on disk; see replication/readers.go. One
+// that comes too late even for that learns that there is a gap, and where the log ends now. It then exports the
+// partition again.
 //
 // A primary that was copied at entry 920 has no log before that. Its StatusCompacted names the end of its log, and the
 // sender asks the other replicas for the entries up to there.
 //
 // Damage does not stop a read. It concerns storage, and each entry holds the exact bytes of its changes.
 
-// tailPageBytes is the size at which a response to OpReadLog is complete.
-const tailPageBytes = 256 << 10
+const (
+	// TailPageBytes is the size of a response to OpReadLog, unless it is part of an OpReadLogs.
+	TailPageBytes = 256 << 10
+	// changeOverhead exceeds what a change adds to a response, apart from its table, its key and its value.
+	changeOverhead = 72
+)
 
 // The reasons for a gap, for an operator.
 const (
@@ -53,13 +60,13 @@ func (e *Evaluator) readLogOfPrimary(op *Operation) {
 		op.Response.Message = gapNoPosition
 	case precedesDiscard:
 		op.Response.Message = gapLostKeys
-	case after.Index < p.Log().Base().Index:
+	case after.Index < p.Oldest():
 		op.Response.Status = protocol.StatusCompacted
 		op.Response.Message = e.describeShortLog()
-	case !p.Log().Has(after) || after.Index > end.Index:
+	case !p.Has(after) || after.Index > end.Index:
 		op.Response.Message = gapLostEntries
 	default:
-		op.Tail = p.tail(after, end)
+		op.Tail = p.tail(&op.Request, end)
 	}
 	e.complete(op)
 }
@@ -68,17 +75,17 @@ func (e *Evaluator) readLogOfPrimary(op *Operation) {
 func (e *Evaluator) readLogOfReplica(op *Operation) {
 	p, after, through := op.partition, op.Request.After, op.Request.Through
 	// Either condition proves that the applied entries up to Through are those of the primary.
-	agreesWithPrimary := p.Log().Has(through) || p.Applied().Epoch == through.Epoch
+	agreesWithPrimary := p.Has(through) || p.Applied().Epoch == through.Epoch
 	switch {
-	case after.Index < p.Log().Base().Index || after.Index >= through.Index:
+	case after.Index < p.Oldest() || after.Index >= through.Index:
 		e.fail(op, protocol.StatusCompacted, e.describeShortLog())
 	case !agreesWithPrimary || p.Applied().Index <= after.Index:
 		e.fail(op, protocol.StatusRedirect, "the replica on node "+e.nodeID+" is behind")
-	case !p.Log().Has(after):
+	case !p.Has(after):
 		op.Response = protocol.Response{Position: through, Message: gapLostEntries}
 		e.complete(op)
 	default:
-		op.Tail = p.tail(after, through)
+		op.Tail = p.tail(&op.Request, through)
 		e.complete(op)
 	}
 }
@@ -87,20 +94,24 @@ func (e *Evaluator) describeShortLog() string {
 	return "the log on node " + e.nodeID + " does not reach back that far"
 }
 
-// tail returns the first applied entries between two positions, or nil if there are none. The log must have after.
-func (p *partition) tail(after, end replog.Position) *Tail {
-	entries := p.Log().Entries(after.Index, min(end.Index, p.Applied().Index), tailPageBytes)
-	if len(entries) == 0 {
+// tail returns the first applied entries between the position of a request and end, or nil if there are none. The
+// replica must have that position.
+func (p *partition) tail(request *protocol.Request, end replog.Position) *Tail {
+	after, through := request.After.Index, min(end.Index, p.Applied().Index)
+	if after >= through {
 		return nil
 	}
 	e := p.evaluator
-	return &Tail{entries: entries, end: end, span: e.node.Layout().Span(p.Index()), wallTime: e.wallTime}
+	return &Tail{
+		excerpt: p.Excerpt(after, through, cmp.Or(request.ValueLimit, TailPageBytes)),
+		end:     end, span: e.node.Layout().Span(p.Index()), wallTime: e.wallTime,
+	}
 }
 
 // Tail has consecutive applied entries of a partition. It is immutable, and may be used concurrently with the engine.
 type Tail struct {
-	// entries is not empty.
-	entries []replog.Entry
+	// excerpt is not empty.
+	excerpt catchup.Excerpt
 	// end is the primary's applied position.
 	end replog.Position
 	// span has the partition's keys. Entries before a split also have keys of the other child.
@@ -123,33 +134,40 @@ type LoggedChange struct {
 	MachineVersion int
 }
 
-// Read calls visit for the changes of whole entries, oldest first, until the page is full. It sets Position, More,
-// ReadIndex and Message in the response of the OpReadLog.
+// Read calls visit for the changes of whole entries, oldest first. Only the first entry may exceed maxBytes. It sets
+// Position, More, ReadIndex and Message in the response of the OpReadLog.
 //
 // A page ends before an entry that removes commands. The next page is then a gap, because no change describes that.
-func (t *Tail) Read(response *protocol.Response, visit func(LoggedChange)) {
+// Likewise, it ends before an entry that it cannot read from the files, and the next one is StatusCompacted.
+func (t *Tail) Read(files catchup.Files, maxBytes int, response *protocol.Response, visit func(LoggedChange)) {
 	var changes []LoggedChange
-	if first := t.entries[0]; len(first.Data) == 0 {
-		response.ReadIndex = first.Index
-	}
-	size := 0
-	for i, entry := range t.entries {
+	isFirst := true
+	for entry, err := range t.excerpt.Entries(files) {
+		if err != nil {
+			if isFirst {
+				response.Status, response.Position = protocol.StatusCompacted, t.end
+				response.Message = "reading the catch-up log failed: " + err.Error()
+			}
+			return
+		}
+		if isFirst && len(entry.Data) == 0 {
+			response.ReadIndex = entry.Index
+		}
 		var removesCommands bool
 		changes, removesCommands = t.appendChanges(changes[:0], entry)
-		if removesCommands && i == 0 {
+		if removesCommands && isFirst {
 			response.Position, response.More, response.Message = t.end, false, gapRemovedCommands
 		}
-		if removesCommands {
+		for _, change := range changes { // Packed changes take far more room than their entries.
+			maxBytes -= changeOverhead + len(change.Table) + len(change.Key) + len(change.Record.Value)
+		}
+		if removesCommands || (maxBytes < 0 && !isFirst) {
 			return
 		}
 		for _, change := range changes {
 			visit(change)
-			size += len(change.Table) + len(change.Key) + len(change.Record.Value)
 		}
-		response.Position, response.More = entry.Position, entry.Position != t.end
-		if size >= tailPageBytes { // Packed changes take far more room than their entries.
-			return
-		}
+		response.Position, response.More, isFirst = entry.Position, entry.Position != t.end, false
 	}
 }
 

@@ -29,7 +29,7 @@ func (n *singleNode) readLog(request protocol.Request) (response protocol.Respon
 		n.t.Fatal("the read of the log waits")
 	}
 	if op.Tail != nil {
-		op.Tail.Read(&op.Response, func(c LoggedChange) { changes = append(changes, c) })
+		op.Tail.Read(nil, TailPageBytes, &op.Response, func(c LoggedChange) { changes = append(changes, c) })
 	}
 	return op.Response, changes
 }
@@ -111,7 +111,7 @@ func TestReadLog_OmitsTheKeysOfTheOtherChildOfASplit(t *testing.T) {
 	layout.Partitions = 2
 	op.Tail.span = layout.Span(1)
 	count := 0
-	op.Tail.Read(&op.Response, func(c LoggedChange) {
+	op.Tail.Read(nil, TailPageBytes, &op.Response, func(c LoggedChange) {
 		count++
 		if partition, _ := layout.Locate(n.hash, string(c.Key)); partition != 1 {
 			t.Errorf("key %q belongs to partition %d", c.Key, partition)

@@ -14,6 +14,9 @@
 //
 // If the partitions held only 10 MB, a snapshot would be cheaper than the backlog. [Copy.MeasureSize] finds that out.
 //
+// An archiver uses the same log. It counts as an absent replica for a while after each of its requests, and reads an
+// [Excerpt] in the place of step 3.
+//
 // # Progress
 //
 // Once per second, the [Tracker] measures how many bytes each copy has received, and how many its partition has

@@ -152,7 +152,7 @@ func (l *Log) NewTail(partition int, replica *replog.Replica) *Tail {
 // IsEmpty reports whether the tail has no entries.
 func (t *Tail) IsEmpty() bool { return len(t.pieces) == 0 }
 
-// Keep takes the entries up to the index through, if a replica may lack those after the index neededAfter. The caller
+// Keep takes the entries up to the index through, if anyone may lack those after the index neededAfter. The caller
 // must then trim them from the log in memory, and call Log.FinishFile after the last partition.
 func (t *Tail) Keep(through, neededAfter uint64) {
 	l, memory := t.log, t.replica.Log()

@@ -28,10 +28,36 @@ type Task interface {
 	Finish(err error)
 }
 
-// pieceChecksum covers the location too, so that it detects data from another file or offset.
-func pieceChecksum(piece *piece, encoded []byte) uint32 {
-	location := binary.AppendVarint(binary.AppendUvarint(nil, piece.file.id), piece.fileOffset)
-	return crc32.Update(crc32.ChecksumIEEE(location), crc32.IEEETable, encoded)
+// location says where a piece is on disk.
+type location struct {
+	file   uint64
+	offset int64
+	bytes  int
+}
+
+func (p *piece) location() location {
+	return location{file: p.file.id, offset: p.fileOffset, bytes: p.fileBytes}
+}
+
+// checksum covers the location too, so that it detects data from another file or offset.
+func (l location) checksum(encoded []byte) uint32 {
+	start := binary.AppendVarint(binary.AppendUvarint(nil, l.file), l.offset)
+	return crc32.Update(crc32.ChecksumIEEE(start), crc32.IEEETable, encoded)
+}
+
+// read returns the entries of the piece.
+func (l location) read(files Files) ([]replog.Entry, error) {
+	data := make([]byte, l.bytes)
+	if err := files.ReadAt(l.file, data, l.offset); err != nil {
+		return nil, err
+	}
+	encoded := data[:len(data)-crc32.Size]
+	if binary.BigEndian.Uint32(data[len(encoded):]) != l.checksum(encoded) {
+		return nil, fmt.Errorf("file %d of the catch-up log has a wrong checksum at offset %d", l.file, l.offset)
+	}
+	d := wire.NewDecoder(encoded)
+	_, entries := replog.DecodeEntries(&d)
+	return entries, d.Finish()
 }
 
 // writeTask writes a file. Each piece is the result of replog.AppendEntries, followed by its checksum.
@@ -48,7 +74,7 @@ func (w *writeTask) Run(files Files, _ kv.Reader) error {
 		start := len(data)
 		piece.fileOffset = int64(start)
 		data = replog.AppendEntries(data, piece.prev, piece.entries)
-		data = binary.BigEndian.AppendUint32(data, pieceChecksum(piece, data[start:]))
+		data = binary.BigEndian.AppendUint32(data, piece.location().checksum(data[start:]))
 		piece.fileBytes = len(data) - start
 	}
 	return files.Write(w.file.id, data)
@@ -74,20 +100,9 @@ type readTask struct {
 }
 
 // Run implements Task.
-func (r *readTask) Run(files Files, _ kv.Reader) error {
-	piece := r.delivery.piece
-	data := make([]byte, piece.fileBytes)
-	if err := files.ReadAt(piece.file.id, data, piece.fileOffset); err != nil {
-		return err
-	}
-	encoded := data[:len(data)-crc32.Size]
-	if binary.BigEndian.Uint32(data[len(encoded):]) != pieceChecksum(piece, encoded) {
-		return fmt.Errorf("file %d of the catch-up log has a wrong checksum at offset %d",
-			piece.file.id, piece.fileOffset)
-	}
-	d := wire.NewDecoder(encoded)
-	_, r.entries = replog.DecodeEntries(&d)
-	return d.Finish()
+func (r *readTask) Run(files Files, _ kv.Reader) (err error) {
+	r.entries, err = r.delivery.piece.location().read(files)
+	return err
 }
 
 // Finish implements Task.
