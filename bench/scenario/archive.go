@@ -29,6 +29,7 @@ var archiveSpec = cluster.Spec{Nodes: 3, Partitions: 16}
 type archiveOptions struct {
 	parts                          []string
 	rounds, rows, changes, moments int
+	bulkValueSize                  int
 	duration                       time.Duration
 }
 
@@ -37,10 +38,11 @@ var archiveCommand = command.Command{
 	Summary: `measure the cost of "clusterkit backup --follow", and check restores of random moments`,
 	Setup: func(flags command.Flags) command.Run {
 		var o archiveOptions
-		command.List(flags, &o.parts, "parts", "writes,restore,moments", "parts",
-			[]string{"writes", "restore", "moments"}, func(name string) string { return name })
-		flags.IntVar(&o.rounds, "rounds", 5, "writes, restore: number of pairs with and without the archive")
-		flags.DurationVar(&o.duration, "duration", 10*time.Second, "writes: length of each load")
+		command.List(flags, &o.parts, "parts", "writes,bulk,restore,moments", "parts",
+			[]string{"writes", "bulk", "restore", "moments"}, func(name string) string { return name })
+		flags.IntVar(&o.rounds, "rounds", 5, "writes, bulk, restore: number of pairs with and without the archive")
+		flags.DurationVar(&o.duration, "duration", 10*time.Second, "writes, bulk: length of each load")
+		flags.IntVar(&o.bulkValueSize, "value-size", 1000, "bulk: bytes in each value")
 		flags.IntVar(&o.rows, "rows", 200_000, "restore: rows of the full backup")
 		flags.IntVar(&o.changes, "changes", 100_000, "restore: later writes; each replaces another row, or adds one")
 		flags.IntVar(&o.moments, "moments", 100, "moments: number of restores")
@@ -60,6 +62,8 @@ func (o *archiveOptions) run(ctx context.Context, env *command.Env) (err error) 
 		switch part {
 		case "writes":
 			err = env.WithClient(ctx, system.Table, archiveSpec, o.measureWrites)
+		case "bulk":
+			err = env.WithClient(ctx, system.Table, archiveSpec, o.measureBulkWrites)
 		case "restore":
 			err = o.measureRestores(ctx, env)
 		case "moments":
