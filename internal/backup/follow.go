@@ -5,7 +5,6 @@ package backup
 import (
 	"cmp"
 	"context"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"io"
@@ -218,16 +217,18 @@ func (a *archiver) readChanges(
 	if a.failingSince.IsZero() && len(a.client.OtherAddrs) > 0 {
 		client.HeaderTimeout = firstRoundTimeout
 	}
-	err = client.Post(ctx, "backup/export", map[string]string{"from": request.Cursor()}, &page)
+	var response struct {
+		exportPage
+		// Changes hides exportPage.Data, which saves a second pass over megabytes.
+		Changes tablebackup.Changes `json:"data"`
+	}
+	err = client.Post(ctx, "backup/export", map[string]string{"from": request.Cursor()}, &response)
+	page, changes := response.exportPage, response.Changes
 	if adminclient.HasCode(err, "no_tables") && request.Version == 0 {
 		if err = client.Post(ctx, "backup/export", map[string]string{"from": ""}, &page); page.Store == "" {
 			return page, tablebackup.Changes{}, err
 		}
 		err = errors.New("the cluster has just got its first table")
-	}
-	var changes tablebackup.Changes
-	if err == nil {
-		err = json.Unmarshal(page.Data, &changes)
 	}
 	if err == nil {
 		err = version.Only(tablebackup.Version).Check("the node's changes have format version", changes.Format)

@@ -3,6 +3,7 @@ package tablebackup
 import (
 	"iter"
 	"math"
+	"slices"
 	"time"
 
 	"google.golang.org/protobuf/encoding/protowire"
@@ -55,6 +56,9 @@ func (p *LogPacker) Add(index uint64, clock time.Duration, c Change) {
 	}
 	p.packer.Add(c.Entry)
 }
+
+// Grow makes room for that many further bytes.
+func (p *LogPacker) Grow(bytes int) { p.packer.packed = slices.Grow(p.packer.packed, bytes) }
 
 // Bytes returns the encoded entries.
 func (p *LogPacker) Bytes() []byte { return p.packer.Bytes() }

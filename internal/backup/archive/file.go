@@ -122,8 +122,9 @@ var (
 )
 
 func appendFrame(b []byte, r record) []byte {
-	encoded, _ := recordEncoding.Marshal(r)                       // The type always has a CBOR form.
-	compressed := s2.EncodeBetter(nil, encoded)                   //nolint:staticcheck // archives store S2
+	encoded, _ := recordEncoding.Marshal(r) // The type always has a CBOR form.
+	// EncodeBetter would save a tenth of the space, but can double the archiver's CPU time during a bulk write.
+	compressed := s2.Encode(nil, encoded)                         //nolint:staticcheck // archives store S2
 	b = binary.BigEndian.AppendUint32(b, uint32(len(compressed))) //#nosec G115 -- see maxRecordBytes
 	b = binary.BigEndian.AppendUint32(b, crc32.Checksum(compressed, castagnoli))
 	return append(b, compressed...)

@@ -55,26 +55,29 @@ func (s server) exportBackup(w http.ResponseWriter, r *http.Request) error {
 	if err != nil {
 		return err
 	}
-	body = append(body, '\n')
-	if len(body) > maxBackupChunkBytes {
+	size := 0
+	for _, piece := range body {
+		size += len(piece)
+	}
+	if size > maxBackupChunkBytes {
 		return fmt.Errorf("a chunk of store %q has %d bytes, and a restore accepts %d: export smaller chunks",
-			chunk.Store, len(body), maxBackupChunkBytes)
+			chunk.Store, size, maxBackupChunkBytes)
 	}
 	w.Header().Set("Cache-Control", "no-store")
-	ckhttp.WriteBody(w, http.StatusOK, "application/json", body)
+	ckhttp.WriteBody(w, http.StatusOK, "application/json", body...)
 	return nil
 }
 
-// encodeChunk returns the JSON form of a chunk. It does not validate the data of the tables, because encoding/json
-// has produced it. That would take longer than reading the keys.
-func encodeChunk(chunk backupChunk) ([]byte, error) {
-	if len(chunk.Data) == 0 {
-		return json.Marshal(chunk)
-	}
+// encodeChunk returns a line with the JSON form of a chunk, in pieces. It neither copies nor validates the data of the
+// tables, because encoding/json has produced it. That would take longer than reading the keys.
+func encodeChunk(chunk backupChunk) ([][]byte, error) {
 	data := chunk.Data
 	chunk.Data = nil
 	envelope, err := json.Marshal(chunk)
-	return fmt.Appendf(bytes.TrimSuffix(envelope, []byte("}")), `,"data":%s}`, data), err
+	if len(data) == 0 {
+		return [][]byte{envelope, []byte("\n")}, err
+	}
+	return [][]byte{bytes.TrimSuffix(envelope, []byte("}")), []byte(`,"data":`), data, []byte("}\n")}, err
 }
 
 // importBackup serves POST /backup, for a restore or a revert. Each request counts as one chunk toward the client's

@@ -140,6 +140,7 @@ func (s *Service) packTail(ctx context.Context, op *tablestate.Operation, maxByt
 	response.TopologyVersion = max(response.TopologyVersion, t.Version)
 	names := newTableNames(t)
 	var packer tablebackup.LogPacker
+	packer.Grow(min(tail.Bytes(), maxBytes)) // Growing in steps would allocate five times as much.
 	tail.Read(s.server.CatchUpFiles(), maxBytes, response, func(c tablestate.LoggedChange) {
 		if table, ok := names.of(c.Table); ok {
 			packer.Add(c.Index, c.Clock, tablebackup.Change{

@@ -134,6 +134,9 @@ type LoggedChange struct {
 	MachineVersion int
 }
 
+// Bytes returns about the size of the entries.
+func (t *Tail) Bytes() int { return t.excerpt.Bytes() }
+
 // Read calls visit for the changes of whole entries, oldest first. Only the first entry may exceed maxBytes. It sets
 // Position, More, ReadIndex and Message in the response of the OpReadLog.
 //

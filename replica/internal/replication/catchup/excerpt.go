@@ -16,6 +16,7 @@ type Excerpt struct {
 	// The excerpt has no entry outside (after, through], although its parts may.
 	after, through uint64
 	parts          []excerptPart
+	bytes          int
 }
 
 // excerptPart is in memory unless entries is nil.
@@ -37,7 +38,7 @@ func (t *Tail) Excerpt(after, through uint64, maxBytes int) Excerpt {
 		if p.entries == nil { // Until then, the writeTask owns the location.
 			part.stored = p.location()
 		}
-		x.parts = append(x.parts, part)
+		x.parts, x.bytes = append(x.parts, part), x.bytes+int(p.bytes)
 		if p.prev.Index >= after { // The reader may have most of the first piece.
 			maxBytes -= int(p.bytes)
 		}
@@ -47,9 +48,13 @@ func (t *Tail) Excerpt(after, through uint64, maxBytes int) Excerpt {
 	}
 	if entries := t.replica.Log().Entries(after, through, maxBytes); len(entries) > 0 {
 		x.parts = append(x.parts, excerptPart{entries: entries})
+		x.bytes += t.replica.Log().Bytes(after, entries[len(entries)-1].Index)
 	}
 	return x
 }
+
+// Bytes returns an upper bound of the size of the entries.
+func (x Excerpt) Bytes() int { return x.bytes }
 
 // Entries yields the entries, and stops after an error. It reads a piece only when it reaches it.
 func (x Excerpt) Entries(files Files) iter.Seq2[replog.Entry, error] {
