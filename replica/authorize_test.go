@@ -136,7 +136,8 @@ func TestRoles_CoverEveryOperation(t *testing.T) {
 			tenant := l.dialAs("tenant")
 			l.checkTenant(l.ctx, tenant)
 			for _, op := range []protocol.Op{protocol.OpExport, protocol.OpReadLog, protocol.OpReadLogs} {
-				_, err := tenant.numbers.raw.Send(l.ctx, "", &protocol.Request{Op: op, Logs: protocol.Logs{MaxBytes: 1}})
+				request := protocol.Request{Op: op, Logs: protocol.Logs{MaxBytes: 1}}
+				_, err := tenant.numbers.raw.Send(l.ctx, "", &request)
 				wantError(l.T, err, ErrDenied)
 			}
 			must(l.T, l.dialAs("operator").texts.Set(l.ctx, "any", "text"))

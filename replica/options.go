@@ -109,9 +109,9 @@ type NodeOptions struct {
 	// The minimum is 1 MiB. Default: 32 MiB.
 	RetainBytes int
 	// CatchUpBytes limits the older log entries that the node keeps on disk while another replica is absent, lags
-	// or is being copied. A replica that needs more gets a snapshot. The entries never take more than half of the
-	// space that is left for data. A volatile node keeps them in memory, within MemoryBytes. A negative value means
-	// none. Default: no further limit.
+	// or is being copied, or while an archiver is behind. A replica that needs more gets a snapshot, and an archive
+	// gets a gap. The entries never take more than half of the space that is left for data. A volatile node keeps them
+	// in memory, within MemoryBytes. A negative value means none. Default: no further limit.
 	CatchUpBytes int64
 	// SlowReplicaThreshold is how much longer than the others a replica may take to store a write. A node that often
 	// takes longer leaves the in-sync sets and loses its primary roles, until it keeps up again. To keep a replica

@@ -91,10 +91,10 @@ func TestReadRound_AsksEachNodeOnce(t *testing.T) {
 		requests                 map[string]int
 		took                     time.Duration
 	}{
-		"sound":                  {pages: 900, requests: once, took: roundTrip},
-		"a follower hangs":       {hanging: "d", pages: 900, requests: once, took: roundTrip},
-		"a primary hangs":        {hanging: "b", pages: 600, requests: once, took: pageTimeout},
-		"a hang beside backlogs": {hanging: "b", backlogged: "a", pages: 600, requests: once, took: silentTimeout},
+		"sound":                {pages: 900, requests: once, took: roundTrip},
+		"a follower hangs":     {hanging: "d", pages: 900, requests: once, took: roundTrip},
+		"a primary hangs":      {hanging: "b", pages: 600, requests: once, took: pageTimeout},
+		"a hang and a backlog": {hanging: "b", backlogged: "a", pages: 600, requests: once, took: silentTimeout},
 		"a node runs 0.1.0": {
 			old: "b", pages: 900, requests: map[string]int{"a": 1, "b": 301, "c": 1, "d": 1}, took: 11 * roundTrip,
 		},

@@ -7,7 +7,7 @@ import (
 	"github.com/skshohagmiah/clusterkit/replica/internal/replog"
 )
 
-// maxExcerptPieces limits the work for an excerpt that nobody may read, because others have filled the response.
+// maxExcerptPieces limits the work for an excerpt that stays unread, because others have filled the response.
 const maxExcerptPieces = 64
 
 // Excerpt has consecutive entries of one partition, of which the older ones may be on disk. It is immutable, and may be
