@@ -135,7 +135,7 @@ func (e *Evaluator) admit(op *Operation, size int) {
 	}
 	op.reservedBytes = size
 	p.primary.Reserve(size)
-	p.startLookup(&lookup{op: op, keys: keyLookup{keys: missing}})
+	p.startLookup(&lookup{op: op, keys: keyLookup{keys: missing, expectsAbsent: addsManyKeys(mutations)}})
 }
 
 func isBlind(m *protocol.Mutation) bool {

@@ -44,7 +44,9 @@ type keyLookup struct {
 	span kv.Span
 	// withValues keeps the values, and ends the lookup after maxPageBytes.
 	withValues bool
-	records    []format.Record
+	// expectsAbsent means that there are many keys, and that probably none of them is stored.
+	expectsAbsent bool
+	records       []format.Record
 	// valueLimit is Request.ValueLimit. tooLarge is the size of a value that was discarded because of it, or 0.
 	valueLimit, tooLarge int
 }
@@ -68,6 +70,8 @@ func (l *lookup) read(store kv.Reader) error {
 	case l.keys.withValues && len(l.keys.keys) > 1:
 		// One iterator makes the reads atomic.
 		return kv.WithIterator(store, l.keys.span, l.keys.runAtomically)
+	case l.keys.expectsAbsent:
+		dropAbsent(store, l.keys.keys)
 	}
 	return l.keys.run(store.Get)
 }
