@@ -169,6 +169,9 @@ func defaultCodec(typ reflect.Type) Codec {
 // Name returns the name of the codec. It is "raw" for values that are stored as they are.
 func (t *Typed[V]) Name() string { return t.schema.Codec }
 
+// IsRaw reports whether V is a string or a []byte whose stored form is its own bytes.
+func (t *Typed[V]) IsRaw() bool { return t.codec == rawCodec{} }
+
 // Encode returns the stored form of v, which may be empty. It returns ErrType if v would not come
 // back equal.
 func (t *Typed[V]) Encode(v V) ([]byte, error) {
@@ -326,18 +329,33 @@ func (t *Typed[V]) FromJSON(body []byte, current *V) (_ V, err error) {
 	if err != nil {
 		return zero, err
 	}
-	if err := t.checkStoresExactly(body, v); err != nil {
+	if _, err := t.encodeExactly(body, v); err != nil {
 		return zero, err
 	}
 	return v, nil
 }
 
-// checkStoresExactly returns an error unless v still shows everything in body after a write and a read.
-func (t *Typed[V]) checkStoresExactly(body []byte, v V) error {
+// EncodeJSON is FromJSON without a current value, followed by Encode. It is faster than those two calls.
+func (t *Typed[V]) EncodeJSON(body []byte) (_ []byte, err error) {
+	defer classify(&err, ErrInvalidJSON)
+	v, err := t.parseJSON(body, nil)
+	if err != nil {
+		return nil, err
+	}
+	return t.encodeExactly(body, v)
+}
+
+// encodeExactly is Encode for a value that must still show everything in body after a write and a read.
+func (t *Typed[V]) encodeExactly(body []byte, v V) ([]byte, error) {
 	data, err := t.Encode(v)
 	if err != nil {
-		return err
+		return nil, err
 	}
+	return data, t.checkStoresExactly(body, v, data)
+}
+
+// checkStoresExactly returns an error unless data, the stored form of v, shows everything in body.
+func (t *Typed[V]) checkStoresExactly(body []byte, v V, data []byte) error {
 	if err := checkSize(data); err != nil {
 		return err
 	}

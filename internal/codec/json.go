@@ -3,6 +3,7 @@ package codec
 import (
 	"bytes"
 	"encoding/json"
+	jsonv2 "encoding/json/v2"
 	"errors"
 	"fmt"
 	"maps"
@@ -74,13 +75,15 @@ func checkFields(decoder *json.Decoder, s *shape) error {
 
 // unmarshalKnown is like json.Unmarshal, but refuses unknown fields.
 func unmarshalKnown(body []byte, v any) error {
-	if !json.Valid(body) {
+	err := jsonv2.Unmarshal(body, v, onlyKnownFields)
+	if err != nil && !json.Valid(body) {
 		return errNotJSON
 	}
-	decoder := json.NewDecoder(bytes.NewReader(body))
-	decoder.DisallowUnknownFields()
-	return decoder.Decode(v)
+	return err
 }
+
+// onlyKnownFields are the options of a json.Decoder with DisallowUnknownFields, which would copy its input.
+var onlyKnownFields = jsonv2.JoinOptions(json.DefaultOptionsV1(), jsonv2.RejectUnknownMembers(true))
 
 // checkSize refuses a value that no table would store, before the comparison spends memory on it.
 func checkSize(encoded []byte) error {
@@ -92,11 +95,15 @@ func checkSize(encoded []byte) error {
 
 // checkShown returns an error unless everything in given is in shown. Both must be valid JSON.
 func checkShown(s *shape, given, shown []byte) error {
+	isShown := bytes.Equal(bytes.TrimSpace(given), shown)
+	if isShown && utf8.Valid(given) && !bytes.Contains(given, []byte(`\u`)) {
+		return nil // The common case needs no scan.
+	}
 	text := scanJSON(given)
 	if !text.isUnicode {
 		return errNotUnicode
 	}
-	if bytes.Equal(bytes.TrimSpace(given), shown) {
+	if isShown {
 		return nil
 	}
 	tree, err := parseGiven(given, text)
