@@ -601,6 +601,28 @@ paths:
       responses:
         "200": {description: "The numbers of copied and skipped keys, and a cursor if more remain", content: {application/json: {}}}
         default: {$ref: "#/components/responses/TableError"}
+  /tables/{table}/import:
+    post:
+      security: [{token: []}]
+      summary: Write a batch of entries
+      description: |
+        The body has up to 65,536 lines and 16 MiB. Each line is blank, or an entry as a listing shows it, of at most 8
+        MiB. It needs only a key and a value, and gets the checks of a PUT. Without a ttl, an entry with a revision never
+        expires, and any other gets the table's default. In a table of neither strings nor bytes, value_base64 holds JSON.
+
+        The result is as if the node handled one line after the other, up to the first invalid one. The response then
+        has "refused", with its line, a code and a message. The request is not atomic, and may be repeated after an error.
+      parameters:
+        - {name: table, in: path, required: true, schema: {type: string}}
+        - {name: overwrite, in: query, schema: {const: true}, description: Replace the values of existing keys}
+      requestBody: {required: true, content: {application/jsonl: {}}}
+      responses:
+        "200":
+          description: >
+            The numbers of lines that were imported, that were present with the same value, and that were left because
+            their key keeps another. left_lines has the line and the key of each of those.
+          content: {application/json: {}}
+        default: {$ref: "#/components/responses/TableError"}
   /consensus/leader:
     get:
       summary: The Raft leader

@@ -29,6 +29,7 @@ func WithoutTables(h *ckhttp.Handler, node View) ckhttp.Extension {
 		refuse("PUT", "/tables/{table}/keys", ckhttp.PermData),
 		refuse("DELETE", "/tables/{table}/keys", ckhttp.PermData),
 		refuse("POST", "/tables/{table}/copy", ckhttp.PermData),
+		refuse("POST", "/tables/{table}/import", ckhttp.PermData),
 		refuse("POST", "/tables/{table}/alter", ckhttp.PermOperate),
 		refuse("POST", "/tables/{table}/drop", ckhttp.PermOperate),
 		refuse("POST", "/tables/{table}/skip", ckhttp.PermOperate),

@@ -29,6 +29,7 @@ type Tables interface {
 	OperateMachine(context.Context, tableapi.MachineOperation) error
 	ServeKeys(w http.ResponseWriter, r *http.Request, table string) error
 	ServeCopy(w http.ResponseWriter, r *http.Request, from, to string) error
+	ServeImport(w http.ResponseWriter, r *http.Request, table string) error
 	Verify(ctx context.Context, progress func(tableapi.VerifyReport)) (tableapi.VerifyReport, error)
 	Export(ctx context.Context, cursor string) (chunk json.RawMessage, next string, err error)
 	Import(ctx context.Context, chunk json.RawMessage) error
@@ -54,6 +55,10 @@ func Register(h *ckhttp.Handler, nodeID string, tables Tables) {
 		{ // The tables check the client's grants and the parameters, as for the keys.
 			Method: http.MethodPost, Path: "/tables/{table}/copy", Permission: ckhttp.PermData, Serve: s.serveCopy,
 			Query: ckhttp.AnyQuery, LimitsQuery: true,
+		},
+		{
+			Method: http.MethodPost, Path: "/tables/{table}/import", Permission: ckhttp.PermData, Serve: s.serveImport,
+			Query: ckhttp.AnyQuery,
 		},
 		ckhttp.Post("/tables/{table}/alter", ckhttp.PermOperate, ckhttp.OperationEndpoint(h, s.alterTable)).
 			OnlyIf(writesTable("alter")),

@@ -88,6 +88,10 @@ func (f *fakeTables) ServeCopy(_ http.ResponseWriter, _ *http.Request, from, to 
 	return f.record("copy %s %s", from, to)
 }
 
+func (f *fakeTables) ServeImport(_ http.ResponseWriter, _ *http.Request, table string) error {
+	return f.record("import into %s", table)
+}
+
 func (f *fakeTables) TableReport(context.Context) (tableapi.TableReport, error) {
 	return f.report, f.reportErr
 }

@@ -193,3 +193,21 @@ func TestCopy_NeedsTheRightsToReadOneTableAndToWriteTheOther(t *testing.T) {
 		}
 	})
 }
+
+func TestImport_NeedsTheRightToWriteEachKey(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		h := clustertest.NewCluster(t, 2, declareCarts, withRoles).Node(0).Handler()
+		const lines = `{"key":"a/1","value":"tea"}` + "\n" + `{"key":"b/1","value":"milk"}`
+		for _, tc := range []struct{ caller, want string }{
+			{"orders", `{"error":{"code":"denied"`},
+			{"tenant", `{"imported":1,"present":0,"left":0,"refused":{"line":2,"code":"denied"`},
+			{"backup", `{"imported":0,"present":0,"left":0,"refused":{"line":1,"code":"denied"`},
+			{"writer", `{"imported":1,"present":1,"left":0}`},
+		} {
+			w := send(h, tc.caller, "POST /tables/carts/import", lines)
+			if !strings.HasPrefix(w.Body.String(), tc.want) {
+				t.Errorf("%s: got %d %s, want %s", tc.caller, w.Code, w.Body, tc.want)
+			}
+		}
+	})
+}

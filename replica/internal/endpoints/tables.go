@@ -93,5 +93,11 @@ func (s server) serveCopy(w http.ResponseWriter, r *http.Request) error {
 	return s.tables.ServeCopy(w, r, from, r.PathValue("table"))
 }
 
+// serveImport serves POST /tables/{table}/import.
+func (s server) serveImport(w http.ResponseWriter, r *http.Request) error {
+	r.Body = ckhttp.LimitBody(w, r, tableapi.MaxImportBytes)
+	return s.tables.ServeImport(w, r, r.PathValue("table"))
+}
+
 // maxValueBodyBytes limits the JSON form of a value. It equals the limit of package replica.
 const maxValueBodyBytes = 8 << 20

@@ -140,6 +140,22 @@ func (s *Service) CountKeys(ctx context.Context, table string) (map[int]int, err
 // ServeKeys serves /tables/{table}/keys of the node's HTTP API, which has authenticated the request.
 // It returns topology.ErrNotFound, without a response, if the cluster has never had the table.
 func (s *Service) ServeKeys(w http.ResponseWriter, r *http.Request, name string) error {
+	return s.serveTable(w, r, name, func(table *tablehttp.Table) { table.ServeNodeAPI(w, r) })
+}
+
+// ServeImport is like ServeKeys for POST /tables/{table}/import.
+func (s *Service) ServeImport(w http.ResponseWriter, r *http.Request, name string) error {
+	return s.serveTable(w, r, name, func(table *tablehttp.Table) {
+		if record := s.node.Topology().Table(name); record != nil {
+			table.ServeImport(w, r, record.Options.TTL)
+		} else {
+			tablehttp.WriteAPIError(w, errNotStarted) // The node's declaration is not recorded yet.
+		}
+	})
+}
+
+// serveTable calls serve with the handler of a table that the client may use. Otherwise it fails like ServeKeys.
+func (s *Service) serveTable(w http.ResponseWriter, r *http.Request, name string, serve func(*tablehttp.Table)) error {
 	if !s.running.Load() {
 		tablehttp.WriteAPIError(w, errNotStarted)
 		return nil
@@ -151,13 +167,13 @@ func (s *Service) ServeKeys(w http.ResponseWriter, r *http.Request, name string)
 	t := s.node.Topology()
 	switch declared, record := s.declared[name], t.Table(name); {
 	case declared != nil && declared.HTTP != nil:
-		declared.HTTP.ServeNodeAPI(w, r)
+		serve(declared.HTTP)
 	case record != nil && record.Options.StateMachine:
 		tablehttp.WriteAPIError(w, fmt.Errorf("%w: %q is a state machine, and has no keys: "+
 			`read it through its program, or see its replicas with "clusterkit table describe"`,
 			tableerr.ErrInvalid, name))
 	case record != nil:
-		tablehttp.NewRecordedTable(s.undeclaredDB, record, t.DeclaringNodes(name)).ServeNodeAPI(w, r)
+		serve(tablehttp.NewRecordedTable(s.undeclaredDB, record, t.DeclaringNodes(name)))
 	case !s.isAccepted():
 		tablehttp.WriteAPIError(w, errNotStarted) // Its catalog may be outdated.
 	case router.WasDropped(t, name):

@@ -1,11 +1,11 @@
 package tablehttp
 
 import (
+	"bytes"
 	"cmp"
 	"encoding/json"
 	"errors"
 	"fmt"
-	"io"
 	"net/http"
 	"net/url"
 	"slices"
@@ -52,11 +52,11 @@ func (t *Table) serve(w http.ResponseWriter, r *http.Request) error {
 
 // serveKeyOrPrefix serves a request for a key, or for the keys with a prefix if key is empty.
 func (t *Table) serveKeyOrPrefix(w http.ResponseWriter, r *http.Request, key string, query url.Values) error {
-	bytes := bodyBytes(r)
+	size := bodyBytes(r, maxBodyBytes)
 	if key == "" && !query.Has("watch") {
-		bytes = maxListBytes
+		size = maxListBytes
 	}
-	release, err := policy.ReserveBytes(r.Context(), bytes)
+	release, err := policy.ReserveBytes(r.Context(), size)
 	if err != nil {
 		return err
 	}
@@ -99,6 +99,9 @@ func parseQuery(r *http.Request) (url.Values, error) {
 	return query, nil
 }
 
+// switchParameters are either "true" or absent.
+var switchParameters = []string{"all", "entry", "keys_only", "overwrite", "reverse", "watch"}
+
 // checkParameters refuses unknown and repeated query parameters, so that a typo cannot change a request's meaning.
 func checkParameters(query url.Values, known ...string) error {
 	for name, values := range query {
@@ -106,7 +109,7 @@ func checkParameters(query url.Values, known ...string) error {
 			return fmt.Errorf("%w: the parameter %q is unknown or repeated: this request accepts %q",
 				tableerr.ErrInvalid, name, known)
 		}
-		if slices.Contains([]string{"all", "entry", "keys_only", "reverse", "watch"}, name) && values[0] != "true" {
+		if slices.Contains(switchParameters, name) && values[0] != "true" {
 			return fmt.Errorf("%w: the parameter %s is %q: use true, or omit it", tableerr.ErrInvalid, name, values[0])
 		}
 	}
@@ -162,7 +165,7 @@ func (t *Table) servePut(w http.ResponseWriter, r *http.Request, key string, que
 	if err := checkParameters(query, "ttl"); err != nil {
 		return err
 	}
-	body, err := readBody(w, r)
+	body, err := readBody(w, r, maxBodyBytes)
 	if err != nil {
 		return err
 	}
@@ -269,12 +272,19 @@ func formatTTL(ttl time.Duration) string {
 
 // setTTL applies a duration from a request.
 func setTTL(options *rawtable.WriteOptions, text string) error {
+	ttl, err := parseTTL(text)
+	if err == nil {
+		options.SetTTL(ttl)
+	}
+	return err
+}
+
+func parseTTL(text string) (time.Duration, error) {
 	ttl, err := duration.Parse(text)
 	if err != nil {
-		return fmt.Errorf("%w: the TTL is %q: use a duration such as 90s", tableerr.ErrInvalid, text)
+		return 0, fmt.Errorf("%w: the TTL is %q: use a duration such as 90s", tableerr.ErrInvalid, text)
 	}
-	options.SetTTL(ttl)
-	return nil
+	return ttl, nil
 }
 
 // idempotencyOptions returns the options for the Idempotency-Key header. They tell a repetition of the request
@@ -289,22 +299,26 @@ func idempotencyOptions(r *http.Request, body []byte) (options rawtable.WriteOpt
 }
 
 // bodyBytes returns the most that readBody reads of a request.
-func bodyBytes(r *http.Request) int64 {
+func bodyBytes(r *http.Request, limit int64) int64 {
 	if r.ContentLength < 0 {
-		return maxBodyBytes
+		return limit
 	}
-	return min(r.ContentLength, maxBodyBytes)
+	return min(r.ContentLength, limit)
 }
 
-func readBody(w http.ResponseWriter, r *http.Request) ([]byte, error) {
-	body, err := io.ReadAll(http.MaxBytesReader(w, r.Body, maxBodyBytes))
+func readBody(w http.ResponseWriter, r *http.Request, limit int64) ([]byte, error) {
+	var body bytes.Buffer
+	if isNodeAPI(r.Context()) && r.ContentLength > 0 { // Elsewhere, anyone might announce a body and never send it.
+		body.Grow(int(bodyBytes(r, limit)) + bytes.MinRead)
+	}
+	_, err := body.ReadFrom(http.MaxBytesReader(w, r.Body, limit))
 	if tooLarge, ok := errors.AsType[*http.MaxBytesError](err); ok {
 		return nil, fmt.Errorf("%w: the body has more than %d bytes", tableerr.ErrTooLarge, tooLarge.Limit)
 	}
 	if err != nil {
 		return nil, fmt.Errorf("%w: the body is incomplete: %w", tableerr.ErrInvalid, err)
 	}
-	return body, nil
+	return body.Bytes(), nil
 }
 
 // writeBody sends a JSON document.

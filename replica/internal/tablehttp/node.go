@@ -17,14 +17,19 @@ func isNodeAPI(ctx context.Context) bool { return ctx.Value(nodeAPIKey{}) != nil
 
 // ServeNodeAPI serves an authorized request to the node's own HTTP API. The parameter "key" names the key.
 func (t *Table) ServeNodeAPI(w http.ResponseWriter, r *http.Request) {
-	w.Header().Set("Cache-Control", "no-store")
-	if err := t.serveNodeAPI(w, r.WithContext(context.WithValue(r.Context(), nodeAPIKey{}, true))); err != nil {
+	if err := t.serveNodeAPI(w, t.beginNodeAPI(w, r)); err != nil {
 		WriteAPIError(w, err)
 	}
 }
 
-func (t *Table) serveNodeAPI(w http.ResponseWriter, r *http.Request) error {
+// beginNodeAPI sets the headers of a response of the node's own HTTP API, and returns the marked request.
+func (t *Table) beginNodeAPI(w http.ResponseWriter, r *http.Request) *http.Request {
+	w.Header().Set("Cache-Control", "no-store")
 	w.Header().Set("Value-Type", t.valueType)
+	return r.WithContext(context.WithValue(r.Context(), nodeAPIKey{}, true))
+}
+
+func (t *Table) serveNodeAPI(w http.ResponseWriter, r *http.Request) error {
 	query, err := parseQuery(r)
 	if err != nil {
 		return err

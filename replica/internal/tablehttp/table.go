@@ -4,6 +4,7 @@ package tablehttp
 import (
 	"fmt"
 
+	"github.com/skshohagmiah/clusterkit/replica/internal/protocol"
 	"github.com/skshohagmiah/clusterkit/replica/internal/rawtable"
 )
 
@@ -13,6 +14,8 @@ type Table struct {
 	valueType string
 	// decode returns the value of a key, which may not exist.
 	decode func(key string, exists bool, stored []byte) (jsonValue, error)
+	// encodePlain returns the stored form of the string or byte slice with a content. It is nil for any other type.
+	encodePlain func(key string, content []byte) ([]byte, error)
 }
 
 // NewTable returns the handler for a table. Only its conversions depend on the type of the values.
@@ -26,7 +29,23 @@ func NewTable[V any](raw *rawtable.Table, values rawtable.Values[V]) *Table {
 		v.current = &current
 		return v, err
 	}
-	return &Table{raw: raw, valueType: valueType[V](), decode: decode}
+	t := &Table{raw: raw, valueType: valueType[V](), decode: decode}
+	switch values := any(values).(type) {
+	case rawtable.Values[string]:
+		t.encodePlain = plainEncoder(values)
+	case rawtable.Values[[]byte]:
+		t.encodePlain = plainEncoder(values)
+	}
+	return t
+}
+
+func plainEncoder[V string | []byte](values rawtable.Values[V]) func(string, []byte) ([]byte, error) {
+	return func(key string, content []byte) ([]byte, error) {
+		if values.Codec.IsRaw() && len(content) <= protocol.MaxValueBytes {
+			return content, nil // Encode would copy it twice.
+		}
+		return values.Encode(key, V(content), false, nil)
+	}
 }
 
 // valueType tells a client that does not know V how to present its JSON form.
@@ -69,9 +88,21 @@ func (v *typedValue[V]) asString() string {
 }
 
 func (v *typedValue[V]) replace(document []byte) ([]byte, error) {
+	if v.current == nil {
+		encoded, err := v.values.Codec.EncodeJSON(document)
+		return encoded, v.explain(err)
+	}
 	next, err := v.values.Codec.FromJSON(document, v.current)
 	if err != nil {
-		return nil, fmt.Errorf("replica: write key %q of table %q: %w", v.key, v.values.Table, err)
+		return nil, v.explain(err)
 	}
-	return v.values.Encode(v.key, next, v.current != nil, v.stored)
+	return v.values.Encode(v.key, next, true, v.stored)
+}
+
+// explain adds the key and the table to the error of a write, unless that is nil.
+func (v *typedValue[V]) explain(err error) error {
+	if err == nil {
+		return nil
+	}
+	return fmt.Errorf("replica: write key %q of table %q: %w", v.key, v.values.Table, err)
 }

@@ -94,12 +94,12 @@ func (h *transactionHandler) serve(w http.ResponseWriter, r *http.Request) error
 	if mediaType, _, _ := mime.ParseMediaType(r.Header.Get("Content-Type")); mediaType != "application/json" {
 		return fmt.Errorf("%w: the Content-Type is %q: use application/json", tableerr.ErrInvalid, mediaType)
 	}
-	release, err := policy.ReserveBytes(r.Context(), bodyBytes(r))
+	release, err := policy.ReserveBytes(r.Context(), bodyBytes(r, maxBodyBytes))
 	if err != nil {
 		return err
 	}
 	defer release()
-	body, err := readBody(w, r)
+	body, err := readBody(w, r, maxBodyBytes)
 	if err != nil {
 		return err
 	}
