@@ -66,6 +66,7 @@ step slow-store bin/bench slow -system store-blocked,store-slow -rounds 3
 step store bin/bench store -rounds 5
 step scan bin/bench scan
 step archive bin/bench archive
+step import bin/bench import
 step footprint bin/bench footprint
 step lookup bin/bench lookup
 step hook bin/bench form -system plain -joins 1 -kill -rounds 3
