@@ -32,6 +32,7 @@ type tableCmd struct {
 	Delete  tableDeleteCmd  `cmd:"" help:"Delete a key, or all keys with a prefix."`
 	Scan    tableScanCmd    `cmd:"" help:"Print keys and values in key order."`
 	Copy    tableCopyCmd    `cmd:"" help:"Copy the keys that a table lacks from another table."`
+	Import  tableImportCmd  `cmd:"" help:"Write many keys from JSON Lines, such as those of \"table scan -o json\"."`
 	Watch   tableWatchCmd   `cmd:"" help:"Stream the changes of a key or of a prefix."`
 	Changes tableChangesCmd `cmd:"" help:"List the changes of a period from an archive, with their old values."`
 	Revert  tableRevertCmd  `cmd:"" help:"Take back the changes that \"table changes\" has listed."`

@@ -33,7 +33,7 @@ var layers = []layer{
 	}},
 	{name: "programs and optional features", avoids: "internal/node", rows: []string{
 		"cmd/clusterkit/...  adapters/...",
-		"internal/backup/...",
+		"internal/backup/...  internal/tableimport",
 		"internal/adminclient",
 		"replica/lock  replica/statemachine",
 		"replica  cache  store  statefulset  workload", // A program with only caches does not link pebble.
