@@ -4,8 +4,6 @@ package enginetest
 
 import (
 	"bytes"
-	"maps"
-	"slices"
 
 	"github.com/skshohagmiah/clusterkit/replica/internal/kv"
 )
@@ -29,47 +27,4 @@ func (s Store) Get(key []byte) ([]byte, bool, error) {
 }
 
 // NewIterator implements kv.Reader. It copies the store.
-func (s Store) NewIterator(span kv.Span) (kv.Iterator, error) {
-	outside := func(key string) bool { return !span.Contains([]byte(key)) }
-	return &mapIterator{store: maps.Clone(s), keys: slices.DeleteFunc(slices.Sorted(maps.Keys(s)), outside)}, nil
-}
-
-// mapIterator overwrites its results when it moves, as kv.Iterator allows.
-type mapIterator struct {
-	store      Store
-	keys       []string
-	index      int
-	key, value []byte
-}
-
-func (it *mapIterator) moveTo(index int) bool {
-	clear(it.key)
-	clear(it.value)
-	it.index = index
-	if index < 0 || index >= len(it.keys) {
-		return false
-	}
-	it.key = []byte(it.keys[index])
-	it.value = bytes.Clone(it.store[it.keys[index]])
-	return true
-}
-
-func (it *mapIterator) SeekGE(key []byte) bool {
-	index, _ := slices.BinarySearch(it.keys, string(key))
-	return it.moveTo(index)
-}
-
-func (it *mapIterator) Next() bool { return it.moveTo(it.index + 1) }
-
-func (it *mapIterator) SeekLT(key []byte) bool {
-	index, _ := slices.BinarySearch(it.keys, string(key))
-	return it.moveTo(index - 1)
-}
-
-func (it *mapIterator) Prev() bool { return it.moveTo(it.index - 1) }
-
-func (it *mapIterator) Key() []byte { return it.key }
-
-func (it *mapIterator) Value() []byte { return it.value }
-
-func (it *mapIterator) Close() error { return nil }
+func (s Store) NewIterator(span kv.Span) (kv.Iterator, error) { return kv.Map(s).NewIterator(span) }

@@ -1,7 +1,7 @@
 package format
 
 import (
-	"bytes"
+	"slices"
 	"time"
 
 	"github.com/skshohagmiah/clusterkit/replica/internal/kv"
@@ -77,13 +77,15 @@ func (s AppliedState) After(entries []replog.Entry) AppliedState {
 // A primary has finished when it opens: an entry of a later epoch follows all entries that storage had applied.
 func (s AppliedState) IsReplaying() bool { return s.Compare(s.ReplayUntil) < 0 }
 
-// ApplyEntry adds the changes of an entry to w, as far as they are within span. The error is wire.ErrMalformed.
+// ApplyEntry adds the changes of an entry to w, as far as they are within span. Nothing else may change the span
+// until the store has applied w. The error is wire.ErrMalformed, or a failure of the store.
 func ApplyEntry(w kv.Writer, span kv.Span, data []byte) error {
+	var cleared tableSet
 	r := ReadEntry(data)
 	for c, ok := r.NextEffectiveChange(); ok; c, ok = r.NextEffectiveChange() {
 		switch {
 		case c.Kind == ChangeClear:
-			clearTable(w, span, c.Drop().Name)
+			cleared = append(cleared, c.Drop().Name)
 		case c.Kind == ChangePurged:
 			// It changes only the AppliedState.
 		case c.Kind == ChangeDeleteRange:
@@ -100,7 +102,11 @@ func ApplyEntry(w kv.Writer, span kv.Span, data []byte) error {
 			w.Delete(c.Key)
 		}
 	}
-	return r.Err()
+	if r.Err() != nil || len(cleared) == 0 {
+		return r.Err()
+	}
+	slices.Sort(cleared)
+	return cleared.clear(w, span) // The entry has no other changes, so the order does not matter.
 }
 
 // setInEveryBucket applies a put once for each bucket of a span, so that every child of a later split has the key.
@@ -110,20 +116,6 @@ func setInEveryBucket(w kv.Writer, span kv.Span, put Change) {
 		key := append(AppendKeyPrefix(nil, ordinal, put.Key[OrdinalBytes]), put.Key[KeyPrefixBytes:]...)
 		if span.Contains(key) {
 			w.Set(key, put.value)
-		}
-	}
-}
-
-// clearTable deletes the records, the remembered calls and the CommandLog that a table has in a span.
-func clearTable(w kv.Writer, span kv.Span, table string) {
-	first, last := OrdinalsOf(span)
-	for ordinal := first; ordinal <= last; ordinal++ {
-		for _, kind := range []byte{KindData, KindIdempotency, KindCommandLog} {
-			name := append(AppendKeyPrefix(nil, ordinal, kind), table...)
-			keys := span.Intersect(kv.Span{Start: append(bytes.Clone(name), 0), End: append(name, 1)})
-			if !keys.IsEmpty() {
-				w.DeleteRange(keys)
-			}
 		}
 	}
 }

@@ -7,8 +7,8 @@
 //	put  0005 04 <deadline> 02 users NUL alice    an empty value: the key of the expiry index
 //	put  0005 02 users NUL alice                  the Record: revision, deadline, TTL and value
 //
-// An entry thus holds effects, and not the request. [ApplyEntry] writes these bytes on each replica without reading
-// anything, so replication need not know what the write meant, and applying an entry twice does no harm. The same
+// An entry thus holds effects, and not the request. [ApplyEntry] writes these bytes on each replica whatever it has
+// stored, so replication need not know what the write meant, and applying an entry twice does no harm. The same
 // storage batch stores the partition's [AppliedState], which says where in the log the replica is.
 //
 // A [Layout] orders the buckets so that each partition is one span of keys. Golden files freeze these bytes;

@@ -100,6 +100,14 @@ type Writer interface {
 	DeleteRange(span Span)
 }
 
+// ReadWriter is a Writer that can tell what the store will contain.
+type ReadWriter interface {
+	Writer
+	// NewIterator is like that of a Reader, but includes the changes so far. The caller must close the iterator before
+	// the next change.
+	NewIterator(span Span) (Iterator, error)
+}
+
 // LazyWriter is a Writer of a store in which it costs time to free the space of a range immediately.
 type LazyWriter interface {
 	Writer

@@ -87,7 +87,7 @@ func (h salvageHost) Ingest(span kv.Span, paths []string) error {
 }
 
 func (h salvageHost) NewIterator(span kv.Span) (salvage.Iterator, *salvage.Damage, error) {
-	it, err := h.db.newIterator(span)
+	it, err := h.db.newIterator(span, nil)
 	if err != nil {
 		return nil, nil, err
 	}

@@ -8,6 +8,7 @@ import (
 	"slices"
 
 	"github.com/cockroachdb/pebble/v2"
+	"github.com/cockroachdb/pebble/v2/batchrepr"
 
 	"github.com/skshohagmiah/clusterkit/replica/internal/kv"
 	"github.com/skshohagmiah/clusterkit/replica/internal/storage/salvage"
@@ -89,14 +90,15 @@ func (db *DB) lookupWithoutFilters(key []byte) (value []byte, found bool, err er
 // iterator keeps the disk space and the memtables that it reads. If the span has damage, the iterator
 // fails with a *kv.DamageError before it would enter or skip the damage.
 func (db *DB) NewIterator(span kv.Span) (kv.Iterator, error) {
-	it, err := db.newIterator(span)
+	it, err := db.newIterator(span, nil)
 	if err != nil {
 		return nil, err
 	}
 	return it, nil
 }
 
-func (db *DB) newIterator(span kv.Span) (*iterator, error) {
+// newIterator returns an iterator that also sees the uncommitted changes of a batch, which may be nil.
+func (db *DB) newIterator(span kv.Span, uncommitted batchrepr.Reader) (*iterator, error) {
 	if bytes.Compare(span.Start, span.End) > 0 {
 		return nil, invalidSpan(span)
 	}
@@ -110,7 +112,7 @@ func (db *DB) newIterator(span kv.Span) (*iterator, error) {
 	}
 	for {
 		damage := db.damage.Current()
-		iter, err := db.newMergedIter(span)
+		iter, err := db.newMergedIter(span, uncommitted)
 		if err != nil {
 			return nil, db.fail(err)
 		}

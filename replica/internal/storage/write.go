@@ -39,7 +39,10 @@ type Batch struct {
 	err        error
 }
 
-var _ kv.LazyWriter = (*Batch)(nil)
+var (
+	_ kv.LazyWriter = (*Batch)(nil)
+	_ kv.ReadWriter = (*Batch)(nil)
+)
 
 // NewBatch returns an empty batch.
 func (db *DB) NewBatch() *Batch { return &Batch{db: db, batch: db.pebble.NewBatch()} }
@@ -77,6 +80,18 @@ func (b *Batch) addRangeDelete(span kv.Span) {
 		b.err = b.batch.DeleteRange(span.Start, span.End, nil)
 		b.hasRangeDeletes = true
 	}
+}
+
+// NewIterator implements kv.ReadWriter. It visits all changes of the batch, and is otherwise like DB.NewIterator.
+func (b *Batch) NewIterator(span kv.Span) (kv.Iterator, error) {
+	if b.err != nil {
+		return nil, b.err
+	}
+	it, err := b.db.newIterator(span, b.batch.Reader())
+	if err != nil {
+		return nil, err
+	}
+	return it, nil
 }
 
 // Commit applies the batch atomically, even while the store is Full. The changes are visible when it

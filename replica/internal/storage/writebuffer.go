@@ -6,6 +6,7 @@ import (
 	"sync"
 
 	"github.com/cockroachdb/pebble/v2"
+	"github.com/cockroachdb/pebble/v2/batchrepr"
 
 	"github.com/skshohagmiah/clusterkit/internal/util/wakeup"
 	"github.com/skshohagmiah/clusterkit/replica/internal/kv"
@@ -108,9 +109,9 @@ func (b *writeBuffer) get(key []byte) (value []byte, found, buffered bool) {
 	return nil, false, false
 }
 
-// newMergedIter returns an iterator over pebble and a copy of the buffered changes in a span. It has to visit the whole
-// buffer, so it starts a drain for the benefit of the next iterator.
-func (db *DB) newMergedIter(span kv.Span) (*pebble.Iterator, error) {
+// newMergedIter returns an iterator over pebble and a copy of the buffered and the uncommitted changes in a span. It
+// has to visit the whole buffer, so it starts a drain for the benefit of the next iterator.
+func (db *DB) newMergedIter(span kv.Span, uncommitted batchrepr.Reader) (*pebble.Iterator, error) {
 	const cheapVisit = 32 // changes
 	b := &db.buffer
 	b.mu.RLock()
@@ -133,11 +134,33 @@ func (db *DB) newMergedIter(span kv.Span) (*pebble.Iterator, error) {
 	if overlay != nil || len(b.active.changes) > cheapVisit {
 		wakeup.Signal(b.wake)
 	}
+	if len(uncommitted) > 0 && overlay == nil {
+		overlay = db.pebble.NewIndexedBatch()
+	}
+	if err := copyChanges(overlay, uncommitted, span); err != nil {
+		return nil, err
+	}
 	options := &pebble.IterOptions{LowerBound: span.Start, UpperBound: span.End}
 	if overlay == nil {
 		return db.pebble.NewIter(options)
 	}
 	return overlay.NewIter(options)
+}
+
+// copyChanges adds the changes of a Batch that affect a span to another batch.
+func copyChanges(to *pebble.Batch, from batchrepr.Reader, span kv.Span) (err error) {
+	for len(from) > 0 && err == nil {
+		kind, key, value, _, _ := from.Next() // a batch that we built is well formed
+		switch {
+		case kind == pebble.InternalKeyKindRangeDelete && span.Overlaps(kv.Span{Start: key, End: value}):
+			err = to.DeleteRange(key, value, nil)
+		case kind == pebble.InternalKeyKindDelete && span.Contains(key):
+			err = to.Delete(key, nil)
+		case kind == pebble.InternalKeyKindSet && span.Contains(key):
+			err = to.Set(key, value, nil)
+		}
+	}
+	return err
 }
 
 func (db *DB) drainLoop() {
