@@ -79,7 +79,7 @@ func (s AppliedState) IsReplaying() bool { return s.Compare(s.ReplayUntil) < 0 }
 
 // ApplyEntry adds the changes of an entry to w, as far as they are within span. Nothing else may change the span
 // until the store has applied w. The error is wire.ErrMalformed, or a failure of the store.
-func ApplyEntry(w kv.Writer, span kv.Span, data []byte) error {
+func ApplyEntry(w kv.ReadWriter, span kv.Span, data []byte) error {
 	var cleared tableSet
 	r := ReadEntry(data)
 	for c, ok := r.NextEffectiveChange(); ok; c, ok = r.NextEffectiveChange() {

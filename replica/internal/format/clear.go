@@ -15,27 +15,34 @@ import (
 // restore replaces 27 tables in 16,384 buckets. With their suspects tables they have 2.6 million spans, and a range
 // delete takes about 500 bytes of memory. A replica therefore looks which spans have keys, and deletes only those.
 //
-// The result is the same as if it had deleted all spans. So replicas stay equal even if one cannot read a damaged file,
-// or runs the release 0.1.0, which never looks.
+// It deletes all spans without looking in two cases:
+//
+//   - The keys are in a damaged file.
+//   - The partition has a block of data for each span. The range deletes are then in proportion to what is stored, and
+//     looking would make the node's writes wait for thousands of blocks that no cache has.
+//
+// The remaining keys are the same either way. So replicas stay equal, also with the release 0.1.0, which never looks.
 
 // tableKinds are the kinds of keys that start with the name of a table, in ascending order.
 var tableKinds = [...]byte{KindData, KindIdempotency, KindCommandLog}
 
-// The work of a clear in one bucket counts like this many bytes of other changes.
 const (
-	bucketReadBytes  = 4 << 10 // a block that is not in the cache
+	// blockBytes is how much storage reads from a file to find a key.
+	blockBytes = 4 << 10
+	// rangeDeleteBytes is about the size of a range delete in a batch.
 	rangeDeleteBytes = 32
 )
 
 // LimitClears returns the longest prefix of the entries whose clears fit in a budget, but at least one entry. It also
-// returns the cost of those clears in a partition of the layout. Both count bytes, and assume that no span is empty.
+// returns the cost of those clears in a partition of the layout. Both count bytes. The cost is a block for each
+// bucket and a range delete for each span, but at most the budget.
 func (l Layout) LimitClears(entries []replog.Entry, budget int) (prefix []replog.Entry, cost int) {
 	for i, entry := range entries {
 		tables := len(clearedTables(entry.Data))
 		if tables == 0 {
 			continue
 		}
-		perBucket := bucketReadBytes + int64(tables*len(tableKinds)*rangeDeleteBytes)
+		perBucket := blockBytes + int64(tables*len(tableKinds)*rangeDeleteBytes)
 		total := int64(cost) + perBucket*int64(l.Buckets/l.Partitions)
 		if total > int64(budget) && i > 0 {
 			return entries[:i], cost
@@ -59,13 +66,13 @@ type tableSet []string
 
 // clear deletes the records, the remembered calls and the CommandLogs that the tables have in a span. An error means
 // that storage has failed. Damage is not an error.
-func (s tableSet) clear(w kv.Writer, span kv.Span) error {
-	store, canRead := w.(kv.ReadWriter)
-	if !canRead {
+func (s tableSet) clear(w kv.ReadWriter, span kv.Span) error {
+	first, last := OrdinalsOf(span)
+	if spans := int64(last-first+1) * int64(len(s)*len(tableKinds)); kv.SpanBytes(w, span) >= spans*blockBytes {
 		s.deleteAllSpans(w, span)
 		return nil
 	}
-	ranges, err := s.findRanges(store, span)
+	ranges, err := s.findRanges(w, span)
 	damage, err := kv.SplitDamage(err)
 	if damage == nil {
 		for _, keys := range ranges {

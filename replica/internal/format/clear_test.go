@@ -23,7 +23,11 @@ type countingStore struct {
 	// An iterator that overlaps a damaged span misses all keys, and fails.
 	damaged []kv.Span
 	failure error
+	// fileBytes is the size of every span.
+	fileBytes int64
 }
+
+func (s *countingStore) SpanBytes(kv.Span) (int64, error) { return s.fileBytes, nil }
 
 func (s *countingStore) DeleteRange(span kv.Span) {
 	s.rangeDeletes++
@@ -105,7 +109,7 @@ func TestClear_DeletesTheSameKeysAsRelease010(t *testing.T) {
 		for _, table := range tables {
 			clearLikeRelease010(want, span, table)
 		}
-		for _, w := range []kv.Writer{store, struct{ kv.Writer }{unread}} {
+		for _, w := range []*countingStore{store, {Map: unread, fileBytes: 1 << 30}} {
 			if err := ApplyEntry(w, span, clearEntry(tables...)); err != nil {
 				t.Fatal(err)
 			}
@@ -157,7 +161,7 @@ func TestClear_CostsInProportionToWhatIsStored(t *testing.T) {
 	}
 }
 
-func TestClear_DeletesEmptySpansOnlyWhereItCannotRead(t *testing.T) {
+func TestClear_ReadsAroundDamage(t *testing.T) {
 	layout := Layout{InitialPartitions: 1, Partitions: 1, Buckets: 64}
 	store := &countingStore{Map: kv.Map{}, damaged: []kv.Span{TableSpan(9, "t")}}
 	if err := ApplyEntry(store, layout.Span(0), clearEntry("t")); err != nil || store.rangeDeletes != 1 {
@@ -169,9 +173,20 @@ func TestClear_DeletesEmptySpansOnlyWhereItCannotRead(t *testing.T) {
 	}
 }
 
+func TestClear_ReadsNothingOfALargePartition(t *testing.T) {
+	const spans = 16 * 3
+	layout := Layout{InitialPartitions: 1, Partitions: 1, Buckets: 16}
+	for fileBytes, reads := range map[int64]bool{spans*blockBytes - 1: true, spans * blockBytes: false} {
+		store := &countingStore{Map: kv.Map{}, fileBytes: fileBytes}
+		if err := ApplyEntry(store, layout.Span(0), clearEntry("t")); err != nil || (store.seeks > 0) != reads {
+			t.Errorf("%d bytes: got %d seeks and the error %v", fileBytes, store.seeks, err)
+		}
+	}
+}
+
 func TestLimitClears(t *testing.T) {
 	layout := Layout{InitialPartitions: 2, Partitions: 2, Buckets: 32}
-	const cost = 16 * (bucketReadBytes + 3*rangeDeleteBytes)
+	const cost = 16 * (blockBytes + 3*rangeDeleteBytes)
 	small, large := replog.Entry{Data: clearEntry("a")}, replog.Entry{Data: clearEntry("a", "b")}
 	var other replog.Entry
 	for name, c := range map[string]struct {

@@ -108,6 +108,13 @@ type ReadWriter interface {
 	NewIterator(span Span) (Iterator, error)
 }
 
+// MeasuringWriter is a Writer of a store that can tell the size of a span without reading it.
+type MeasuringWriter interface {
+	Writer
+	// SpanBytes estimates the space that a span takes in files. It omits the latest writes.
+	SpanBytes(span Span) (int64, error)
+}
+
 // LazyWriter is a Writer of a store in which it costs time to free the space of a range immediately.
 type LazyWriter interface {
 	Writer

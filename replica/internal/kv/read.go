@@ -56,6 +56,16 @@ func DeleteRangeLazily(w Writer, span Span) {
 	}
 }
 
+// SpanBytes calls MeasuringWriter.SpanBytes. It returns 0 if the writer lacks that method, or if it fails.
+func SpanBytes(w Writer, span Span) int64 {
+	if measuring, ok := w.(MeasuringWriter); ok {
+		if size, err := measuring.SpanBytes(span); err == nil {
+			return size
+		}
+	}
+	return 0
+}
+
 // SeekExact returns the value of a key. The value is valid until the iterator moves.
 func SeekExact(iterator Iterator, key []byte) (value []byte, found bool) {
 	SetLimit(iterator, append(slices.Clip(key), 0))

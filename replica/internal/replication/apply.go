@@ -37,8 +37,8 @@ type apply struct {
 }
 
 // WriteTo adds the batch's changes to w. It may be called concurrently with the engine's methods.
-// An error means that a log entry is malformed.
-func (batch *StorageBatch) WriteTo(w kv.Writer) error {
+// An error means that a log entry is malformed, or that storage has failed.
+func (batch *StorageBatch) WriteTo(w kv.ReadWriter) error {
 	for _, a := range batch.applies {
 		span := batch.layout.Span(a.index)
 		for _, entry := range a.entries {
@@ -114,8 +114,10 @@ func (n *Node) collectApplies() *StorageBatch {
 		}
 		through := min(p.Applicable(), p.compare.ApplyLimit())
 		entries := p.Log().Entries(p.applied.Index, through, n.config.QuantumBytes())
+		// The entry of a clear is small, but its work is not.
+		entries, clearing := n.layout.LimitClears(entries, n.config.MaxBatchBytes()-size)
 		state := p.applied.After(entries)
-		size += p.Log().Bytes(p.applied.Index, state.Index)
+		size += clearing + p.Log().Bytes(p.applied.Index, state.Index)
 		p.applying = true
 		p.incoming = state
 		applies = append(applies, apply{index: p.index, entries: entries, state: state})

@@ -40,8 +40,9 @@ type Batch struct {
 }
 
 var (
-	_ kv.LazyWriter = (*Batch)(nil)
-	_ kv.ReadWriter = (*Batch)(nil)
+	_ kv.LazyWriter      = (*Batch)(nil)
+	_ kv.ReadWriter      = (*Batch)(nil)
+	_ kv.MeasuringWriter = (*Batch)(nil)
 )
 
 // NewBatch returns an empty batch.
@@ -93,6 +94,9 @@ func (b *Batch) NewIterator(span kv.Span) (kv.Iterator, error) {
 	}
 	return it, nil
 }
+
+// SpanBytes implements kv.MeasuringWriter.
+func (b *Batch) SpanBytes(span kv.Span) (int64, error) { return b.db.SpanBytes(span) }
 
 // Commit applies the batch atomically, even while the store is Full. The changes are visible when it
 // returns, and durable after the next Flush. Commit blocks while flushes or compactions are far behind,
