@@ -146,20 +146,21 @@ func (r *Reporter) primaryPartitions() map[int]partitionSize {
 
 // measurableTables returns the tables of t, except those under whose name a partition still stores a dropped table.
 func measurableTables(e *engine.Engine, t *topology.Topology, partition int) []*topology.Table {
-	tables := t.Tables
-	for _, dropped := range slices.Backward(t.DroppedTables) {
-		if !e.Tables.HasDroppedKeys(t, partition, dropped.Name) {
-			break // A partition applies the drops in order.
-		}
+	uncleared := make(map[*topology.Table]bool)
+	for _, dropped := range e.Tables.MissingDrops(t, partition) {
 		if successor := t.Table(dropped.Name); successor != nil && successor.Storage == "" {
-			tables = slices.DeleteFunc(slices.Clone(tables), func(t *topology.Table) bool { return t == successor })
+			uncleared[successor] = true
 		}
 	}
-	return tables
+	if len(uncleared) == 0 {
+		return t.Tables
+	}
+	return slices.DeleteFunc(slices.Clone(t.Tables), func(table *topology.Table) bool { return uncleared[table] })
 }
 
 // partitionSizes returns the estimates for the partitions that this node is the primary of, by index and table.
-// A partition is missing until its first estimate is complete. The caller must not modify the inner maps.
+// A partition is missing until its first estimate is complete, and lacks the tables that have no records in it.
+// The caller must not modify the inner maps.
 // areOutdated means that a partition is missing, or that its estimate is outdated.
 func (r *Reporter) partitionSizes() (sizes map[int]map[tableID]tablestate.Size, areOutdated bool) {
 	primaries := r.primaryPartitions()
@@ -196,7 +197,7 @@ func (r *Reporter) estimateSizes(primaries map[int]partitionSize) time.Duration 
 			continue
 		}
 		current.tables = make(map[tableID]tablestate.Size)
-		for _, table := range current.catalog {
+		for _, table := range tablestate.OmitEmptyTables(r.server.Storage(), current.span, current.catalog) {
 			size, err := tablestate.EstimateSize(r.server.Storage(), current.span, table.StorageName())
 			if errors.Is(err, kv.ErrDamaged) {
 				continue // The other tables and partitions still get their estimates.

@@ -20,7 +20,7 @@ import (
 //
 //  1. When the primary sees the drop, it fails the operations on the old table that it has not evaluated.
 //  2. continueClears appends the clear, which has the name "users" and the index 70.
-//  3. Each replica applies it as range deletes, and stores 70 as AppliedState.ClearedDrop.
+//  3. Each replica applies it as range deletes, and stores 70 as AppliedState.ClearedDrop; see format/clear.go.
 //  4. The primary starts the operations on the new table, and removes the old keys from the expiry index; see purge.go.
 //
 // Invariants:
@@ -101,9 +101,16 @@ func (d dropSet) needsClear(request *protocol.Request, cleared uint64) bool {
 // HasDroppedKeys reports whether t has a drop of the table that the local replica of a partition has not applied.
 // The replica's keys under that name then belong to the dropped table, and a newer table counts as empty.
 func (e *Evaluator) HasDroppedKeys(t *topology.Topology, partition int, table string) bool {
-	p := e.partition(partition)
 	hasName := func(drop topology.DroppedTable) bool { return drop.Name == table }
-	return p != nil && slices.ContainsFunc(dropsAfter(t, p.Applied().ClearedDrop), hasName)
+	return slices.ContainsFunc(e.MissingDrops(t, partition), hasName)
+}
+
+// MissingDrops returns the drops of t that the local replica of a partition has not applied; see HasDroppedKeys.
+func (e *Evaluator) MissingDrops(t *topology.Topology, partition int) []topology.DroppedTable {
+	if p := e.partition(partition); p != nil {
+		return dropsAfter(t, p.Applied().ClearedDrop)
+	}
+	return nil
 }
 
 // applyDrops performs steps 1 and 2 if the topology has new drops.
@@ -152,8 +159,8 @@ func describeDrop(table string) string {
 	return fmt.Sprintf("the call or the watch began before the drop of table %q", table)
 }
 
-// continueClears appends the next missing clear, unless one is in flight. Applying a clear takes time in proportion to
-// the buckets, so a backlog of drops must not become one storage batch. The caller must call ScheduleWork.
+// continueClears appends the next missing clear, unless one is in flight. Replication limits how many clears one
+// storage batch applies; see format.Layout.LimitClears. The caller must call ScheduleWork.
 func (p *partition) continueClears() {
 	e := p.evaluator
 	primary := p.primary

@@ -4,7 +4,10 @@ import (
 	"bytes"
 	"errors"
 	"math"
+	"slices"
+	"strings"
 
+	"github.com/skshohagmiah/clusterkit/internal/topology"
 	"github.com/skshohagmiah/clusterkit/replica/internal/format"
 	"github.com/skshohagmiah/clusterkit/replica/internal/kv"
 )
@@ -36,6 +39,35 @@ type Size struct {
 // Plus returns the sum of two sizes.
 func (s Size) Plus(other Size) Size {
 	return Size{Keys: s.Keys + other.Keys, Bytes: s.Bytes + other.Bytes}
+}
+
+// OmitEmptyTables returns the tables that have records in a partition's span, or all if storage cannot tell. It saves
+// EstimateSize from searching every bucket for each of the others.
+func OmitEmptyTables(store kv.Reader, span kv.Span, tables []*topology.Table) (found []*topology.Table) {
+	compare := func(table *topology.Table, name string) int { return strings.Compare(table.StorageName(), name) }
+	sought := slices.SortedFunc(slices.Values(tables), func(a, b *topology.Table) int {
+		return compare(a, b.StorageName())
+	})
+	err := kv.WithIterator(store, span, func(iterator kv.Iterator) error {
+		for next := span.Start; len(sought) > 0 && iterator.SeekGE(next); {
+			key := iterator.Key()
+			i, isSought := slices.BinarySearchFunc(sought, string(format.TableOf(key)), compare)
+			if isSought {
+				found = append(found, sought[i])
+				sought = slices.Delete(sought, i, i+1)
+			}
+			if i < len(sought) && key[format.OrdinalBytes] <= format.KindData {
+				next = format.DataKey(format.OrdinalOf(key), sought[i].StorageName(), "")
+			} else {
+				next = format.AppendKeyPrefix(nil, format.OrdinalOf(key), format.KindEnd)
+			}
+		}
+		return nil
+	})
+	if err != nil {
+		return tables
+	}
+	return found
 }
 
 // EstimateSize estimates the size of a table in a partition's span. It is exact below 10,000 keys.

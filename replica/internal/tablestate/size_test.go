@@ -7,6 +7,7 @@ import (
 	"strconv"
 	"testing"
 
+	"github.com/skshohagmiah/clusterkit/internal/topology"
 	"github.com/skshohagmiah/clusterkit/replica/internal/format"
 	"github.com/skshohagmiah/clusterkit/replica/internal/kv"
 	"github.com/skshohagmiah/clusterkit/ring"
@@ -18,6 +19,7 @@ type sortedKeys struct {
 	keys           [][]byte
 	value          []byte
 	position, read int
+	seeks          int
 	// inMemory means that no key has reached a file.
 	inMemory bool
 }
@@ -37,6 +39,7 @@ func (s *sortedKeys) Value() []byte                            { return s.value 
 func (s *sortedKeys) Close() error                             { return nil }
 
 func (s *sortedKeys) SeekGE(key []byte) bool {
+	s.seeks++
 	s.position, _ = slices.BinarySearchFunc(s.keys, key, bytes.Compare)
 	return s.position < len(s.keys)
 }
@@ -99,5 +102,26 @@ func TestEstimateSize(t *testing.T) {
 			t.Errorf("%s: got %+v, %v after %d keys; want %+v after at most %d",
 				name, got, err, store.read, want, test.maxRead)
 		}
+	}
+}
+
+func TestOmitEmptyTables_SeeksOnlyToWhatIsStored(t *testing.T) {
+	layout := format.Layout{InitialPartitions: 1, Partitions: 1, Buckets: 256}
+	tables := []*topology.Table{{Name: "restored", Storage: "\x0270.1"}}
+	for i := range 1000 {
+		tables = append(tables, &topology.Table{Name: "t" + strconv.Itoa(i)})
+	}
+	store := &sortedKeys{keys: [][]byte{
+		layout.StateKey(0), format.DataKey(0, "t1", "a"), format.DataKey(0, "t1", "b"), format.DataKey(0, "t10", "a"),
+		format.ExpiryKey(format.DataKey(0, "t2", "a"), 1),
+		format.DataKey(9, "restored", "a"), format.DataKey(9, "t1", "c"), format.DataKey(9, "unknown", "a"),
+		format.DataKey(255, "\x0270.1", "a"), format.DataKey(255, "t999", "a"),
+	}}
+	var got []string
+	for _, table := range OmitEmptyTables(store, layout.Span(0), tables) {
+		got = append(got, table.Name)
+	}
+	if want := []string{"t1", "t10", "restored", "t999"}; !slices.Equal(got, want) || store.seeks > len(store.keys)+1 {
+		t.Errorf("got %q after %d seeks, want %q", got, store.seeks, want)
 	}
 }
