@@ -71,6 +71,8 @@ type Evaluator struct {
 	queuedBytes int
 	// blocked are the primaries with queued writes.
 	blocked worklist.Queue
+	// clearedNames is shared by the histories of all partitions.
+	clearedNames history.ClearedNames
 	// purgeLookups counts the pages of purges in flight.
 	purgeLookups int
 
@@ -99,6 +101,7 @@ type partition struct {
 func New(config Config, node *replication.Node, clock *uptime.Clock) *Evaluator {
 	e := &Evaluator{
 		config: config, node: node, nodeID: node.Config().NodeID, clock: clock, cache: rowcache.New(config.CacheBytes),
+		clearedNames: history.ClearedNames{},
 	}
 	e.lockEnv = e.newLockEnv()
 	node.SetListener(listener{e})

@@ -27,7 +27,7 @@ func (l listener) ReplicaAdded(replica, parent *replication.Partition) {
 		p.trimmed = l.of(parent).trimmed.clone()
 		p.history = l.of(parent).history.Clone()
 	} else {
-		p.history.ObserveClears(p.Log().Entries(p.Log().Base().Index, p.Applied().Index, math.MaxInt))
+		p.history.ObserveClears(p.Log().Entries(p.Log().Base().Index, p.Applied().Index, math.MaxInt), e.clearedNames)
 	}
 	if missing := p.Index() + 1 - len(e.partitions); missing > 0 {
 		e.partitions = append(e.partitions, make([]*partition, missing)...)
@@ -50,7 +50,7 @@ func (l listener) EntriesApplied(replica *replication.Partition, entries []replo
 	p := l.of(replica)
 	p.reportLogChanges(entries)
 	if p.Applied().ClearedDrop != before.ClearedDrop {
-		p.history.ObserveClears(entries)
+		p.history.ObserveClears(entries, l.evaluator.clearedNames)
 		p.discardRows()
 		p.reportReplacedLogs() // It must follow the changes, because some of them may be to a dropped log.
 	}

@@ -2,7 +2,6 @@ package history
 
 import (
 	"bytes"
-	"maps"
 	"math"
 	"slices"
 	"sort"
@@ -21,8 +20,14 @@ type History struct {
 	tables map[string]*tableHistory
 	// clearedAt has the last applied clear of each table, if that is in the log or in the time of the history.
 	// Earlier changes belong to a dropped table, so the history omits them.
-	clearedAt map[string]replog.Position
+	// The index is the table's number in names.
+	clearedAt []replog.Position
+	names     ClearedNames
 }
+
+// ClearedNames numbers the names of the tables that a node has cleared. Every partition clears every dropped table, so
+// the histories of a node share one, instead of each having the names.
+type ClearedNames map[string]int
 
 // tableHistory holds entries that change one table and no other, oldest first.
 type tableHistory struct {
@@ -56,7 +61,7 @@ func (h *History) Extend(base replog.Position, entries []replog.Entry) {
 }
 
 func (h *History) add(table []byte, entry replog.Entry) {
-	if entry.Index < h.clearedAt[string(table)].Index {
+	if entry.Index < h.ClearedAt(string(table)).Index {
 		return
 	}
 	t := h.tables[string(table)]
@@ -83,7 +88,7 @@ func appendChangedTables(tables [][]byte, data []byte) [][]byte {
 // Clone returns an independent copy. The entries share their data.
 func (h *History) Clone() History {
 	clone := History{epochs: slices.Clone(h.epochs), tables: make(map[string]*tableHistory, len(h.tables))}
-	clone.clearedAt = maps.Clone(h.clearedAt)
+	clone.clearedAt, clone.names = slices.Clone(h.clearedAt), h.names
 	for name, t := range h.tables {
 		copied := *t
 		copied.entries = slices.Clone(t.entries)
@@ -138,7 +143,12 @@ func (h *History) Bytes() (total int) {
 
 // ClearedAt returns the position of the entry that has deleted the keys of a dropped table with that name. It is zero
 // if there is none in the log or in the time of the history.
-func (h *History) ClearedAt(table string) replog.Position { return h.clearedAt[table] }
+func (h *History) ClearedAt(table string) replog.Position {
+	if number, found := h.names[table]; found && number < len(h.clearedAt) {
+		return h.clearedAt[number]
+	}
+	return replog.Position{}
+}
 
 // Limit discards the oldest entries of a node's histories until all fit in budget bytes. It divides the budget among
 // the tables, and each table's share among its partitions. The result does not depend on the order of the maps.
@@ -200,15 +210,18 @@ func (t *tableHistory) shrink(limit int) {
 }
 
 // ObserveClears discards the history of each table that the applied entries have cleared, and records the position.
-func (h *History) ObserveClears(entries []replog.Entry) {
+// It adds to names, which must be the same map in each call.
+func (h *History) ObserveClears(entries []replog.Entry, names ClearedNames) {
+	h.names = names
 	for _, entry := range entries {
 		r := format.ReadEntry(entry.Data)
 		for c, ok := r.NextDropChange(); ok && c.Kind == format.ChangeClear; c, ok = r.NextDropChange() {
-			if h.clearedAt == nil {
-				h.clearedAt = make(map[string]replog.Position)
-			}
 			table := c.Drop().Name
-			h.clearedAt[table] = entry.Position
+			if _, found := names[table]; !found {
+				names[table] = len(names)
+			}
+			h.clearedAt = append(h.clearedAt, make([]replog.Position, len(names)-len(h.clearedAt))...)
+			h.clearedAt[names[table]] = entry.Position
 			delete(h.tables, table)
 		}
 	}

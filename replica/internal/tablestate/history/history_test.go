@@ -75,3 +75,24 @@ func BenchmarkHistory(b *testing.B) {
 	}
 	b.ReportMetric(float64(b.Elapsed())/float64(b.N)/entriesPerTrim, "ns/entry")
 }
+
+func TestHistory_SharesTheNamesOfClearsButNotTheirPositions(t *testing.T) {
+	names := ClearedNames{}
+	observe := func(h *History, index uint64, table string) {
+		var b format.Builder
+		b.Reset(format.Clocks{}, index, nil)
+		b.Add(format.ChangeClear, format.DropKey(index, table))
+		h.ObserveClears([]replog.Entry{{Position: replog.Position{Epoch: 1, Index: index}, Data: b.Finish()}}, names)
+	}
+	var parent, other, idle History
+	observe(&parent, 5, "a")
+	child := parent.Clone()
+	observe(&other, 6, "b")
+	observe(&child, 7, "a")
+	observe(&child, 8, "c")
+	for h, want := range map[*History][3]uint64{&parent: {5}, &other: {0, 6}, &child: {7, 0, 8}, &idle: {}} {
+		if got := [3]uint64{h.ClearedAt("a").Index, h.ClearedAt("b").Index, h.ClearedAt("c").Index}; got != want {
+			t.Errorf("got the clears %v, want %v", got, want)
+		}
+	}
+}
