@@ -30,8 +30,9 @@ func TestScratch_ReportsAFullDiskInsteadOfWaiting(t *testing.T) {
 		if isFull {
 			disk = fullDisk{disk}
 		}
-		s, err := openScratchIn(disk, t.TempDir())
+		store, err := openScratchIn(disk, t.TempDir())
 		must(t, err)
+		s := &scratch{store: store}
 		row := storedChange{Change: tablebackup.Change{Kind: tablebackup.ChangePut}}
 		row.Table, row.Value = modelTable, make([]byte, rowBytes)
 		for i := 0; i < rows && err == nil; i++ {
@@ -45,5 +46,25 @@ func TestScratch_ReportsAFullDiskInsteadOfWaiting(t *testing.T) {
 			t.Errorf("the first row has %d bytes, and the error %v", len(first.Value), err)
 		}
 		s.close()
+	}
+}
+
+func TestScratch_AscendsWithinAPrefix(t *testing.T) {
+	t.Parallel()
+	s, err := openScratchIn(vfs.Default, t.TempDir())
+	must(t, err)
+	defer s.Close()
+	for _, key := range []string{"b", "a\xff\xff", "a\xff2", "a\xff1", "a\xff", "a\xfe"} {
+		must(t, s.Set([]byte(key), nil))
+	}
+	for from, want := range map[string]string{"": ",1,2,\xff,", "2": "2,\xff,"} {
+		got := ""
+		for item, err := range s.Ascend([]byte("a\xff"), []byte(from)) {
+			must(t, err)
+			got += string(item.Suffix) + ","
+		}
+		if got != want {
+			t.Errorf("from %q: got %q, want %q", from, got, want)
+		}
 	}
 }
