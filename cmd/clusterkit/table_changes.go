@@ -48,6 +48,8 @@ func (c *tableChangesCmd) Run(e *env) error {
 	signal.Ignore(syscall.SIGPIPE) // A pipe into head would end the process before it has removed its temporary files.
 	out := bufio.NewWriterSize(interruptibleWriter{ctx: e.ctx, writer: e.stdout}, 64<<10)
 	var formatter revert.Formatter
+	trails := revert.NewTrails(index, c.Dir, c.Tables, period.From)
+	defer trails.Close()
 	unlisted := make(map[string]bool)
 	gaps, err := backup.RowChanges(e.ctx, index, c.Tables, period, func(change archive.RowChange) error {
 		for _, table := range change.TransactionTables {
@@ -55,7 +57,10 @@ func (c *tableChangesCmd) Run(e *env) error {
 				unlisted[table] = true
 			}
 		}
-		_, err := out.Write(formatter.FormatLine(change))
+		trail, err := trails.Find(e.ctx, change)
+		if err == nil {
+			_, err = out.Write(formatter.FormatLine(change, trail))
+		}
 		return err
 	})
 	if err = cmp.Or(err, out.Flush()); errors.Is(err, syscall.EPIPE) {

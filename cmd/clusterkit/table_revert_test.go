@@ -112,16 +112,16 @@ func (w *warehouse) damage(tag string, edits ...edit) {
 	}, replica.ReturnRevision(&revision)))
 	for _, change := range changes {
 		change.Revision, change.TransactionTables = revision, tables
-		w.lines.Write(w.formatter.FormatLine(change))
+		w.lines.Write(w.formatter.FormatLine(change, nil))
 	}
 }
 
-// listDelete lists a delete that has not happened. A revert cannot tell.
+// listDelete lists a delete that has not happened. A revert with --unverified cannot tell.
 func (w *warehouse) listDelete(record *topology.Table, key, value string, transactionTables ...string) {
 	w.lines.Write(w.formatter.FormatLine(archive.RowChange{
 		Table: record, Key: []byte(key), Old: edit{value: value}.entry(0), Revision: 1,
 		ClusterID: w.listedCluster, TransactionTables: transactionTables,
-	}))
+	}, nil))
 }
 
 func (w *warehouse) want(rows ...edit) {
@@ -160,7 +160,7 @@ func (c *revertConn) Read(b []byte) (int, error) {
 // its error.
 func (w *warehouse) revert(command tableRevertCmd, wantCode int) (stdout, stderr string) {
 	w.t.Helper()
-	command.File = "-"
+	command.File, command.Unverified = "-", true // The lines have no trail.
 	command.dial = func(ctx context.Context, _, _ string) (net.Conn, error) {
 		conn, err := w.Dial(ctx, "10.0.0.1:8080")
 		return &revertConn{Conn: conn, onWrite: w.onWrite}, err
@@ -306,7 +306,7 @@ func TestTableRevert_CanBeRepeatedAfterAnInterruption(t *testing.T) {
 		}
 		w.onWrite = func() bool { return true }
 		_, message := w.revert(tableRevertCmd{}, exitFailed)
-		wantContains(t, "the error", message, "run the same command again")
+		wantContains(t, "the error", message, "Up to 5,000 of the 5,000 changes remain", "run the same command again")
 		w.onWrite = nil
 		_, summary := w.revert(tableRevertCmd{}, exitOK)
 		wantContains(t, "the summary", summary, "Reverted 904 of 5,000", "4,096 already reverted")
@@ -396,7 +396,7 @@ func TestTableRevert_NeedsTheRightsOfARestore(t *testing.T) {
 	file := filepath.Join(t.TempDir(), "changes")
 	mustSucceed(t, os.WriteFile(file, w.lines.Bytes(), 0o600))
 	for _, role := range roles {
-		code, _, stderr := runCLI(ctx, "table", "revert", file,
+		code, _, stderr := runCLI(ctx, "table", "revert", file, "--unverified",
 			"--addr", node.Snapshot().Node("node-1").IP, "--token", role.Tokens[0])
 		_, err := notes.Get(ctx, "k")
 		isAllowed, isDenied := role.Name == "admin", strings.Contains(stderr, "may not")

@@ -41,8 +41,9 @@ type Formatter struct {
 	displays map[string]display
 }
 
-// FormatLine returns one line of JSON with its newline. It has only printable characters. The caller owns it.
-func (f *Formatter) FormatLine(change archive.RowChange) []byte {
+// FormatLine returns one line of JSON with its newline. It has only printable characters. The caller owns it. The
+// trail is the result of Trails.Find. Without one, a revert cannot verify that a deleted row has had no later change.
+func (f *Formatter) FormatLine(change archive.RowChange, trail *Trail) []byte {
 	if f.displays == nil {
 		f.displays = make(map[string]display)
 	}
@@ -68,12 +69,19 @@ func (f *Formatter) FormatLine(change archive.RowChange) []byte {
 		Time: change.Time.UTC().Format(timeLayout), Table: table, Op: u.op(),
 		Key: string([]rune(string(change.Key))),
 		Old: f.displays[table].show(change.Old), New: f.displays[table].show(change.New),
-		Transaction: u.transactionID().String(), Changes: len(change.TransactionTables),
+		Transaction: transactionOf(u.row(), u.Revision, u.IsExpiry).String(),
+		Changes:     len(change.TransactionTables),
 	}
 	if !utf8.Valid(change.Key) {
 		l.KeyBase64 = change.Key
 	}
-	l.Undo = u.seal(&l)
+	l.Undo = u.seal(trail, &l)
+	if text := l.encode(); len(text) <= maxLineBytes/2 {
+		return text
+	}
+	stored := display{toJSON: showBase64} // The JSON form of a value has no limit, but its stored form has.
+	l.Old, l.New = stored.show(change.Old), stored.show(change.New)
+	l.Undo = u.seal(trail, &l)
 	return l.encode()
 }
 
@@ -176,6 +184,10 @@ func showBytes(content []byte) ([]byte, error) {
 	if utf8.Valid(content) {
 		return json.Marshal(string(content))
 	}
+	return showBase64(content)
+}
+
+func showBase64(content []byte) ([]byte, error) {
 	return json.Marshal(map[string][]byte{"base64": content})
 }
 
@@ -190,11 +202,12 @@ type transactionID struct {
 	alone rowID
 }
 
-func (u *undo) transactionID() transactionID {
-	tag, _ := ring.HashTag(string(u.Key))
-	id := transactionID{revision: u.Revision, tag: tag}
-	if u.IsExpiry {
-		id.alone = u.row()
+// transactionOf returns the transaction of a row's change.
+func transactionOf(row rowID, revision uint64, isAlone bool) transactionID {
+	tag, _ := ring.HashTag(row.key)
+	id := transactionID{revision: revision, tag: tag}
+	if isAlone {
+		id.alone = row
 	}
 	return id
 }

@@ -7,7 +7,6 @@ import (
 	"math/big"
 	"os/exec"
 	"reflect"
-	"slices"
 	"strconv"
 	"strings"
 	"testing"
@@ -52,7 +51,7 @@ func mustSucceed(t rapid.TB, err error) {
 	}
 }
 
-func format(change archive.RowChange) string { return string(new(Formatter).FormatLine(change)) }
+func format(change archive.RowChange) string { return string(new(Formatter).FormatLine(change, nil)) }
 
 // An operator may keep lines in a file while the CLI is upgraded.
 func TestLine_IsUnchanged(t *testing.T) {
@@ -65,7 +64,7 @@ func TestLine_IsUnchanged(t *testing.T) {
 	var lines []byte
 	add := func(kind tablebackup.ChangeKind, before, after *tablebackup.Entry) {
 		change.Kind, change.Old, change.New = kind, before, after
-		lines = append(lines, f.FormatLine(change)...)
+		lines = append(lines, f.FormatLine(change, nil)...)
 		change.OldRevision = change.Revision
 		change.Revision++
 	}
@@ -75,8 +74,18 @@ func TestLine_IsUnchanged(t *testing.T) {
 	change.Key, change.TransactionTables = []byte("{shop}\xff"), []string{"stock", "orders", "stock"}
 	change.OldRevision = 0
 	add(tablebackup.ChangeDelete, seven, nil)
-	_, err := Parse(golden.Format(t, "testdata/v1-lines.golden", lines))
+	_, err := readUndos(t, string(golden.Format(t, "testdata/v1-lines.golden", lines)))
 	mustSucceed(t, err)
+
+	trail := &Trail{
+		Archive: []byte("/archive"), Incarnation: 12, Next: 4294967400, Partition: 3, Partitions: 64,
+		Through: position{Epoch: 1, Index: 950},
+	}
+	var l line
+	mustSucceed(t, json.Unmarshal(golden.Format(t, "testdata/v2-lines.golden", f.FormatLine(change, trail)), &l))
+	if _, got, err := unseal(&l); err != nil || !reflect.DeepEqual(got, trail) {
+		t.Errorf("got %+v and %v", got, err)
+	}
 }
 
 type displayCase struct {
@@ -123,17 +132,16 @@ func TestLine_SurvivesJQ(t *testing.T) {
 		c.change.Key, c.change.Revision = []byte{0xe2, 0x82, byte(i)}, math.MaxUint64
 		lines = append(lines, format(c.change)...)
 	}
-	want, err := Parse(lines)
+	want, err := readUndos(t, string(lines))
 	mustSucceed(t, err)
 	for _, flag := range []string{"--compact-output", "--sort-keys", "--ascii-output"} {
 		jq := exec.CommandContext(t.Context(), "jq", flag, `select(.op == "update" and .time >= "2027-01-04T14:03")`)
 		jq.Stdin = bytes.NewReader(lines)
 		output, err := jq.Output()
 		mustSucceed(t, err)
-		got, err := Parse(output)
+		got, err := readUndos(t, string(output))
 		mustSucceed(t, err)
-		isSame := func(a, b *Change) bool { return reflect.DeepEqual(a.undo, b.undo) }
-		if !slices.EqualFunc(got.Changes, want.Changes, isSame) {
+		if !reflect.DeepEqual(got, want) {
 			t.Errorf("jq %s has changed the lines to %s", flag, output)
 		}
 	}
@@ -155,41 +163,24 @@ func TestLine_KeepsAnyBytesAndPrintsNoControlCharacter(t *testing.T) {
 			t.Fatalf("the line %q is not printable", text)
 		}
 		for range 2 {
-			input, err := Parse([]byte(text))
+			undos, err := readUndos(t, text)
 			mustSucceed(t, err)
-			got := input.Changes[0]
+			got := undos[0]
 			if !bytes.Equal(got.Key, change.Key) || !bytes.Equal(got.Old.Value, change.Old.Value) {
 				t.Fatalf("got the key %q and the value %q", got.Key, got.Old.Value)
 			}
-			got.Outcome = Overwritten
-			text = string(got.ReportLine())
+			text = leftLines(t, text)
 		}
 	})
 }
 
-func TestParse_RefusesTheWholeInput(t *testing.T) {
+func TestLine_ShowsTheStoredFormOfAValueThatWouldExceedTheLimit(t *testing.T) {
 	t.Parallel()
-	good := format(update(t, nil, item{7}, item{0}))
-	edit := func(from, to string) string { return good + "\n" + strings.Replace(good, from, to, 1) }
-	otherType := update(t, nil, 1, 2)
-	otherType.Table.FormatID++
-	for _, c := range []struct{ input, want string }{
-		{" \n", "has no changes"},
-		{good + good[:len(good)-9], "line 2: the input is cut off"},
-		{good + "changes.json:" + good, "line 2: this is not a line"},
-		{"[" + good + "]", "line 1: this is not a line"},
-		{edit(`"undo"`, `"other"`), `line 3: the field "undo" is missing`},
-		{edit(`"undo":"A`, `"undo":"B`), "format version"},
-		{edit(`"sku-1"`, `"sku-2"`), "line 3: the line was edited"},
-		{edit(`"stock"`, `"stock2"`), "was edited"},
-		{edit(`"Count":7`, `"Count":8`), "was edited"},
-		{edit(`{"Count":0}`, `null`), "was edited"},
-		{edit(`"update"`, `"create"`), "was edited"},
-		{good + format(update(t, nil, item{8}, item{0})), "different changes with revision"},
-		{good + format(otherType), "has had another type"},
-	} {
-		if _, err := Parse([]byte(c.input)); err == nil || !strings.Contains(err.Error(), c.want) {
-			t.Errorf("%s: got %v, want %q", c.input, err, c.want)
-		}
+	change := update(t, nil, "old", "new")
+	huge := func([]byte) ([]byte, error) { return json.Marshal(strings.Repeat("x", maxLineBytes/4)) }
+	f := Formatter{displays: map[string]display{"stock": {record: change.Table, toJSON: huge}}}
+	text := string(f.FormatLine(change, nil))
+	if _, err := readUndos(t, text); err != nil || !strings.Contains(text, `"old":{"base64":"b2xk"}`) {
+		t.Errorf("got %.200s and %v", text, err)
 	}
 }

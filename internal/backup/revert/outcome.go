@@ -16,6 +16,10 @@ const (
 	Overwritten
 	// Rewritten is Overwritten for a row that has the change's new value all the same.
 	Rewritten
+	// DeletedLater is Overwritten for a row that is absent, as a listed change had left it.
+	DeletedLater
+	// Unverified means that nothing shows whether a deleted row has had a later change.
+	Unverified
 	// TransactionLeft means that another change of the transaction stays.
 	TransactionLeft
 	// NewerLeft means that a newer listed change of the row stays.
@@ -34,6 +38,11 @@ var outcomeTexts = [...]struct{ name, explanation string }{
 		"If it has built on the bad value, correct the row, or add its line"},
 	Rewritten: {"rewritten", "the row has the listed value, but from a later write. " +
 		"If that was a revert or a restore, pass --by-value"},
+	DeletedLater: {"deleted_later", "the row was written and deleted again, so it stays absent. " +
+		"If only a revert has done that, pass both --by-value and --unverified"},
+	Unverified: {"unverified", "nothing shows whether the row was written and deleted again, so it stays absent. " +
+		"List the changes again while the archiver runs, or give the archive with --archive. " +
+		"If that has a gap, --unverified brings the row back all the same"},
 	TransactionLeft: {"transaction_left", "another change of the transaction stays. " +
 		"If that cannot be resolved, --partial reverts this one alone"},
 	NewerLeft: {"newer_left", "a newer listed change of the row stays"},

@@ -12,135 +12,8 @@ import (
 	"pgregory.net/rapid"
 
 	"github.com/skshohagmiah/clusterkit/internal/backup/archive"
-	"github.com/skshohagmiah/clusterkit/internal/topology"
 	"github.com/skshohagmiah/clusterkit/replica/tablebackup"
 )
-
-// absent is the value of a row that does not exist.
-const absent = "-"
-
-var modelTable = &topology.Table{Name: "stock"}
-
-type modelRow struct {
-	value    string
-	revision uint64
-}
-
-// modelWrite is a transaction of the application. The maps are indexed by key.
-type modelWrite struct {
-	isBad         bool
-	before, after map[string]string
-}
-
-// model is a cluster with one table, and an operator who lists exactly its bad writes.
-type model struct {
-	rows     map[string]modelRow
-	revision uint64
-	// revisions has that of each key's last change, even if that has deleted it.
-	revisions map[string]uint64
-	history   []modelWrite
-	formatter Formatter
-	lines     []string
-	// rowWrites counts the rows that reverts have written.
-	rowWrites int
-}
-
-func newModel() *model {
-	return &model{rows: make(map[string]modelRow), revisions: make(map[string]uint64)}
-}
-
-func (m *model) get(key string) string {
-	if row, exists := m.rows[key]; exists {
-		return row.value
-	}
-	return absent
-}
-
-func (m *model) set(key, value string) {
-	if m.rows[key] = (modelRow{value, m.revision}); value == absent {
-		delete(m.rows, key)
-	}
-}
-
-func entryOf(value string) *tablebackup.Entry {
-	if value == absent {
-		return nil
-	}
-	return &tablebackup.Entry{Value: []byte(value)}
-}
-
-func (m *model) commit(isBad bool, values map[string]string) {
-	m.revision++
-	write := modelWrite{isBad: isBad, before: make(map[string]string), after: maps.Clone(values)}
-	maps.DeleteFunc(write.after, func(key, value string) bool { return value == absent && m.get(key) == absent })
-	for _, key := range slices.Sorted(maps.Keys(write.after)) {
-		write.before[key] = m.get(key)
-		line := m.formatter.FormatLine(archive.RowChange{
-			Table: modelTable, Key: []byte(key), Old: entryOf(m.get(key)), New: entryOf(values[key]),
-			Revision: m.revision, OldRevision: m.revisions[key],
-			TransactionTables: slices.Repeat([]string{"stock"}, len(write.after)),
-		})
-		m.revisions[key] = m.revision
-		if isBad {
-			m.lines = append(m.lines, string(line))
-		}
-		m.set(key, values[key])
-	}
-	m.history = append(m.history, write)
-}
-
-func (m *model) send(request *tablebackup.RevertRequest) (response tablebackup.RevertResponse, _ error) {
-	for _, read := range request.Reads {
-		var state tablebackup.RowState
-		if row, exists := m.rows[string(read.Key)]; exists {
-			state = tablebackup.RowState{Revision: row.revision, Hash: tablebackup.HashValue([]byte(row.value))}
-		}
-		response.States = append(response.States, state)
-	}
-	hasChanged := func(w tablebackup.RowWrite) bool { return m.rows[string(w.Key)].revision != w.IfRevision }
-	for _, write := range request.Writes {
-		if slices.ContainsFunc(write, hasChanged) {
-			response.Results = append(response.Results, tablebackup.WriteResult{Conflict: true})
-			continue
-		}
-		m.revision++
-		for _, row := range write {
-			value := absent
-			if row.Content != nil {
-				value = string(row.Content.Value)
-			}
-			m.set(string(row.Key), value)
-			m.rowWrites++
-		}
-		response.Results = append(response.Results, tablebackup.WriteResult{Revision: m.revision})
-	}
-	return response, nil
-}
-
-// sendTwice loses the first response to each request.
-func (m *model) sendTwice(request *tablebackup.RevertRequest) (tablebackup.RevertResponse, error) {
-	_, _ = m.send(request)
-	return m.send(request)
-}
-
-func (m *model) revert(t rapid.TB, options Options, send Send) ([]*Change, error) {
-	t.Helper()
-	input, err := Parse([]byte(strings.Join(m.lines, "")))
-	mustSucceed(t, err)
-	return input.Changes, Run(input, options, send)
-}
-
-// mustRevert returns the outcomes, oldest first.
-func (m *model) mustRevert(t rapid.TB, options Options, send Send) string {
-	t.Helper()
-	changes, err := m.revert(t, options, send)
-	mustSucceed(t, err)
-	var outcomes []string
-	for _, c := range changes {
-		outcomes = append(outcomes, c.Outcome.String())
-	}
-	return strings.Join(outcomes, " ")
-}
 
 // wantedValues is the simple version of a revert. It knows the whole history, and takes back each bad write that no
 // remaining write follows.
@@ -161,39 +34,33 @@ func (m *model) wantedValues(partial bool) map[string]string {
 	return values
 }
 
-// hidesGoodDelete reports whether good writes have followed a bad delete, and left no row. No revert can notice that.
-func (m *model) hidesGoodDelete() bool {
-	wasDeleted, isLastGood := make(map[string]bool), make(map[string]bool)
-	for _, write := range m.history {
-		for key, value := range write.after {
-			if isLastGood[key] = !write.isBad; write.isBad {
-				wasDeleted[key] = value == absent
-			}
-		}
-	}
-	return slices.ContainsFunc(slices.Collect(maps.Keys(wasDeleted)), func(key string) bool {
-		return wasDeleted[key] && isLastGood[key] && m.get(key) == absent
-	})
-}
-
 var modelKeys = []string{"{a}1", "{a}2", "{a}3", "{a}4"}
 
 // drawModel returns a history with few values, so that they recur.
 func drawModel(t *rapid.T) *model {
 	m := newModel()
+	m.omitsPrevious = rapid.Bool().Draw(t, "omitsPrevious")
 	values := rapid.MapOfN(rapid.SampledFrom(modelKeys), rapid.SampledFrom([]string{absent, "0", "1"}), 1, 2)
 	for range rapid.IntRange(1, 14).Draw(t, "writes") {
 		m.commit(rapid.IntRange(0, 3).Draw(t, "kind") < 3, values.Draw(t, "values"))
 	}
-	if len(m.lines) == 0 || m.hidesGoodDelete() {
-		t.Skip() // The first is an error of Parse, and the second is a documented limit.
+	if len(m.lines) == 0 {
+		t.Skip() // That is an error of Read.
 	}
 	m.lines = rapid.Permutation(append(m.lines, m.lines[0])).Draw(t, "lines")
 	return m
 }
 
+// drawLimits returns options whose writes and windows are so small that a model exceeds them.
+func drawLimits(t *rapid.T) Options {
+	return Options{
+		maxRows:     rapid.IntRange(2, 4).Draw(t, "maxRows"),
+		windowBytes: rapid.SampledFrom([]int{0, 1, 3 * changeBytes}).Draw(t, "windowBytes"),
+	}
+}
+
 // wantWholeTransactions checks that the rows are what the outcomes say, and that no transaction is half reverted.
-func (m *model) wantWholeTransactions(t *rapid.T, changes []*Change, before map[string]modelRow, partial bool) {
+func (m *model) wantWholeTransactions(t *rapid.T, changes []*change, before map[string]modelRow, partial bool) {
 	want := &model{rows: maps.Clone(before)}
 	isReverted := make(map[uint64]bool)
 	for _, c := range slices.Backward(changes) {
@@ -215,7 +82,8 @@ func TestRun_LeavesEachRowWithItsLastGoodWrite(t *testing.T) {
 	t.Parallel()
 	rapid.Check(t, func(t *rapid.T) {
 		m := drawModel(t)
-		options := Options{Partial: rapid.Bool().Draw(t, "partial"), maxRows: rapid.IntRange(2, 4).Draw(t, "maxRows")}
+		options := drawLimits(t)
+		options.Partial = rapid.Bool().Draw(t, "partial")
 		before, dryRun := maps.Clone(m.rows), options
 		dryRun.DryRun = true
 		predicted := m.mustRevert(t, dryRun, m.send)
@@ -238,8 +106,8 @@ func TestRun_LeavesEachRowWithItsLastGoodWrite(t *testing.T) {
 			// Good writes may have undone the other half of a transaction. An absent row then stays absent, as it was
 			// before a still older bad write.
 			_, existed := before[key]
-			looksReverted := !existed && m.get(key) == absent && slices.ContainsFunc(changes, func(c *Change) bool {
-				return string(c.Key) == key && c.Outcome == AlreadyReverted && c.line.Changes > 1
+			looksReverted := !existed && m.get(key) == absent && slices.ContainsFunc(changes, func(c *change) bool {
+				return string(c.Key) == key && c.Outcome == AlreadyReverted && c.Transaction[0].Changes > 1
 			})
 			if m.get(key) != want && (options.Partial || !looksReverted) {
 				t.Fatalf("%s is %s, want %s; outcomes: %s", key, m.get(key), want, predicted)
@@ -261,7 +129,9 @@ func TestRun_ByValueKeepsTransactionsWhole(t *testing.T) {
 	t.Parallel()
 	rapid.Check(t, func(t *rapid.T) {
 		m := drawModel(t)
-		options := Options{ByValue: true, Partial: rapid.Bool().Draw(t, "partial")}
+		options := drawLimits(t)
+		options.ByValue, options.Partial = true, rapid.Bool().Draw(t, "partial")
+		options.Unverified = rapid.Bool().Draw(t, "unverified")
 		before := maps.Clone(m.rows)
 		changes, err := m.revert(t, options, m.send)
 		mustSucceed(t, err)
@@ -280,7 +150,8 @@ func TestRun_KeepsConcurrentWrites(t *testing.T) {
 	t.Parallel()
 	rapid.Check(t, func(t *rapid.T) {
 		m := drawModel(t)
-		options := Options{ByValue: rapid.Bool().Draw(t, "byValue"), maxRows: rapid.IntRange(2, 4).Draw(t, "maxRows")}
+		options := drawLimits(t)
+		options.ByValue = rapid.Bool().Draw(t, "byValue")
 		want := make(map[string]string)
 		m.mustRevert(t, options, func(request *tablebackup.RevertRequest) (tablebackup.RevertResponse, error) {
 			if rapid.Bool().Draw(t, "writes") {
@@ -298,27 +169,110 @@ func TestRun_KeepsConcurrentWrites(t *testing.T) {
 	})
 }
 
-// play commits writes such as "x=1,y=2". A leading "!" marks a bad one. All keys get one hash tag.
-func play(script string) *model {
-	m := newModel()
-	for write := range strings.FieldsSeq(script) {
-		pairs, isBad := strings.CutPrefix(write, "!")
-		values := make(map[string]string)
-		for pair := range strings.SplitSeq(pairs, ",") {
-			key, value, _ := strings.Cut(pair, "=")
-			values["{a}"+key] = value
+// The owner deletes rows after a first run, and the logs may have lost any part of the history.
+func TestRun_NeverBringsBackARowAfterAGoodDelete(t *testing.T) {
+	t.Parallel()
+	rapid.Check(t, func(t *rapid.T) {
+		m, options := drawModel(t), drawLimits(t)
+		options.Partial = rapid.Bool().Draw(t, "partial")
+		isDeleted := make(map[string]bool)
+		for _, write := range m.history {
+			for key, value := range write.after {
+				isDeleted[key] = value == absent && !write.isBad
+			}
 		}
-		m.commit(isBad, values)
-	}
-	return m
+		for run := range 3 {
+			options.ByValue = rapid.Bool().Draw(t, "byValue")
+			m.logBase = rapid.Uint64Range(m.logBase, m.revision).Draw(t, "logBase")
+			outcomes := m.mustRevert(t, options, m.send)
+			for _, key := range modelKeys {
+				if isDeleted[key] && m.get(key) != absent {
+					t.Fatalf("run %d has brought %s back: %s", run, key, outcomes)
+				}
+				if m.get(key) != absent && rapid.Bool().Draw(t, "deletes") {
+					m.commit(false, map[string]string{key: absent})
+					isDeleted[key] = true
+				}
+			}
+		}
+	})
 }
 
-func (m *model) String() string {
-	var pairs []string
-	for _, key := range slices.Sorted(maps.Keys(m.rows)) {
-		pairs = append(pairs, strings.TrimPrefix(key, "{a}")+"="+m.get(key))
+// The search for the changes in force has one version in memory, and one in the store.
+func TestRun_DecidesTheSameInSmallWindows(t *testing.T) {
+	t.Parallel()
+	rapid.Check(t, func(t *rapid.T) {
+		m := drawModel(t)
+		options := Options{DryRun: true, ByValue: rapid.Bool().Draw(t, "byValue")}
+		options.Partial = rapid.Bool().Draw(t, "partial")
+		if rapid.Bool().Draw(t, "has reverted a part") {
+			all := m.lines
+			m.lines = all[:rapid.IntRange(1, len(all)).Draw(t, "lines")]
+			m.mustRevert(t, Options{Partial: true}, m.send)
+			m.lines = all
+		}
+		want := m.mustRevert(t, options, m.send)
+		options.windowBytes = rapid.IntRange(1, 4).Draw(t, "window") * changeBytes
+		if got := m.mustRevert(t, options, m.send); got != want {
+			t.Fatalf("got %s, want %s", got, want)
+		}
+	})
+}
+
+func TestRun_LeavesADeletedRowThatTheLogsCannotVerify(t *testing.T) {
+	t.Parallel()
+	m := play("x=7,y=8 !x=- z=1 !y=- z=2")
+	m.logBase = 3
+	if got := m.mustRevert(t, Options{ByValue: true}, m.send); got != "unverified reverted" {
+		t.Errorf("got %q", got)
 	}
-	return strings.Join(pairs, ",")
+	if got := m.mustRevert(t, Options{Unverified: true}, m.send); got != "reverted already_reverted" {
+		t.Errorf("got %q with Unverified", got)
+	}
+}
+
+func TestRun_TakesTheDeletesOfLinesWithoutATrail(t *testing.T) {
+	t.Parallel()
+	m := play("x=7 x=-")
+	m.lines = []string{format(archive.RowChange{
+		Table: modelTable, Key: []byte("{a}x"), Old: entryOf("7"), Revision: 2, TransactionTables: []string{"stock"},
+	})}
+	if got := m.mustRevert(t, Options{}, m.send); got != "unverified" {
+		t.Errorf("got %q", got)
+	}
+	if m.mustRevert(t, Options{Unverified: true}, m.send); m.String() != "x=7" {
+		t.Errorf("got %s with Unverified", m)
+	}
+}
+
+func TestRun_NoticesADeleteDuringEarlierWindows(t *testing.T) {
+	t.Parallel()
+	m := play("n=0,x=7 !n=1,x=- !n=2")
+	got := m.mustRevert(t, Options{windowBytes: 1}, func(r *tablebackup.RevertRequest) (tablebackup.RevertResponse, error) {
+		if len(r.Writes) > 0 {
+			m.commit(false, map[string]string{"{a}x": "5"})
+			m.commit(false, map[string]string{"{a}x": absent})
+		}
+		return m.send(r)
+	})
+	if got != "transaction_left deleted_later reverted" || m.String() != "n=1" {
+		t.Errorf("got %s and %q", m, got)
+	}
+}
+
+// A job has run twice over a large hash tag. An interruption must not leave a row with the value in between.
+func TestRun_WritesEachRowOfALargeHashTagOnce(t *testing.T) {
+	t.Parallel()
+	m := newModel()
+	for _, value := range []string{"good", "bad", "worse"} {
+		for i := range 50 {
+			m.commit(value != "good", map[string]string{fmt.Sprint("{a}x", i): value, fmt.Sprint("{a}y", i): value})
+		}
+	}
+	m.mustRevert(t, Options{windowBytes: 10 * changeBytes}, m.send)
+	if m.rowWrites != 100 || strings.Count(m.String(), "good") != 100 {
+		t.Errorf("got %s after %d writes", m, m.rowWrites)
+	}
 }
 
 func TestRun_ExplainsEachOutcome(t *testing.T) {
@@ -338,6 +292,14 @@ func TestRun_ExplainsEachOutcome(t *testing.T) {
 		{"x=7 !x=0 x=5", Options{ByValue: true}, "x=5", "overwritten"},
 		{"x=7 !x=8 !x=9 x=8", Options{}, "x=8", "rewritten already_reverted"},
 		{"x=7 !x=8 !x=9 x=8", Options{ByValue: true}, "x=7", "reverted already_reverted"},
+		{"x=7 !x=- x=5 x=-", Options{}, "", "deleted_later"},
+		{"x=7 !x=- x=5 x=-", Options{ByValue: true}, "", "deleted_later"},
+		{"x=7 !x=- x=5 x=-", Options{Unverified: true}, "", "deleted_later"},
+		{"x=7 !x=- x=5 x=-", Options{ByValue: true, Unverified: true}, "x=7", "reverted"},
+		{"x=7 !x=- !x=5 !x=-", Options{}, "x=7", "reverted already_reverted already_reverted"},
+		{"x=7 !x=- !x=5 x=-", Options{ByValue: true}, "", "deleted_later already_reverted"},
+		{"x=7 !x=-,y=1 x=5 x=-", Options{}, "y=1", "deleted_later transaction_left"},
+		{"x=7 !x=0 x=-", Options{ByValue: true, Unverified: true}, "", "overwritten"},
 		{"!x=1 !x=2,y=2 y=3", Options{}, "x=2,y=3", "newer_left transaction_left overwritten"},
 		{"!x=1 !x=2,y=2 y=3", Options{Partial: true}, "y=3", "reverted reverted overwritten"},
 		// A deposit has brought x back to 9. Reverting only y would destroy money.
@@ -417,10 +379,10 @@ func TestRun_BringsBackOnlyRowsWithTimeLeft(t *testing.T) {
 	m := newModel()
 	add := func(key string, kind tablebackup.ChangeKind, before, after *tablebackup.Entry) {
 		m.revision++
-		m.lines = append(m.lines, string(m.formatter.FormatLine(archive.RowChange{
+		m.list(archive.RowChange{
 			Table: modelTable, Key: []byte("{a}" + key), Kind: kind, Old: before, New: after, Revision: m.revision,
 			TransactionTables: []string{"stock"},
-		})))
+		})
 	}
 	until := func(deadline time.Time) *tablebackup.Entry {
 		return &tablebackup.Entry{Value: []byte("1"), TTL: time.Hour, Remaining: 1, Deadline: deadline.UnixNano()}

@@ -14,9 +14,11 @@ import (
 	"github.com/skshohagmiah/clusterkit/internal/version"
 )
 
-// The field "undo" of a line has one byte with undoVersion, an undo in CBOR, and a checksum.
+// The field "undo" of a line has one byte with its version, an undo in CBOR, and a checksum. In trailVersion, a Trail
+// in CBOR follows the undo.
 const (
-	undoVersion   = 1
+	plainVersion  = 1
+	trailVersion  = 2
 	checksumBytes = 8
 )
 
@@ -70,27 +72,43 @@ func (u *undo) op() string {
 	return "update"
 }
 
-// seal returns the field "undo" for a line whose other fields are set.
-func (u *undo) seal(l *line) []byte {
-	encoded, _ := cbor.Marshal(u) // The type always has a CBOR form.
-	sealed := append([]byte{undoVersion}, encoded...)
+// seal returns the field "undo" for a line whose other fields are set. The trail may be nil.
+func (u *undo) seal(trail *Trail, l *line) []byte {
+	encoded, _ := cbor.Marshal(u) // Both types always have a CBOR form.
+	sealed := append([]byte{plainVersion}, encoded...)
+	if trail != nil {
+		encoded, _ = cbor.Marshal(trail)
+		sealed[0] = trailVersion
+		sealed = append(sealed, encoded...)
+	}
 	return append(sealed, checksum(sealed, l)...)
 }
 
 // unseal reverses seal.
-func unseal(l *line) (u undo, _ error) {
+func unseal(l *line) (u undo, _ *Trail, _ error) {
 	if len(l.Undo) <= checksumBytes {
-		return u, errors.New(`the field "undo" is missing: keep whole lines, as grep and jq 'select(...)' do`)
+		return u, nil, errors.New(`the field "undo" is missing: keep whole lines, as grep and jq 'select(...)' do`)
 	}
 	sealed, sum := l.Undo[:len(l.Undo)-checksumBytes], l.Undo[len(l.Undo)-checksumBytes:]
-	if err := version.Only(undoVersion).Check("the line has format version", int(sealed[0])); err != nil {
-		return u, err
+	versions := version.Range{Min: plainVersion, Max: trailVersion}
+	if err := versions.Check("the line has format version", int(sealed[0])); err != nil {
+		return u, nil, err
 	}
-	if !bytes.Equal(sum, checksum(sealed, l)) || cbor.Unmarshal(sealed[1:], &u) != nil {
-		return u, errors.New("the line was edited or damaged, and a revert can only write the original old value: " +
+	u, trail, err := decodeUndo(l)
+	if err != nil || !bytes.Equal(sum, checksum(sealed, l)) {
+		return u, nil, errors.New("the line was edited or damaged, and a revert can only write the original old value: " +
 			`list the change again, or write another value with "clusterkit table put"`)
 	}
-	return u, nil
+	return u, trail, nil
+}
+
+// decodeUndo is unseal for a line that has already passed it.
+func decodeUndo(l *line) (u undo, trail *Trail, _ error) {
+	rest, err := cbor.UnmarshalFirst(l.Undo[1:len(l.Undo)-checksumBytes], &u)
+	if err == nil && l.Undo[0] == trailVersion {
+		err = cbor.Unmarshal(rest, &trail)
+	}
+	return u, trail, err
 }
 
 // checksum covers the start of the field "undo", and the fields that an operator might edit in the hope of changing
