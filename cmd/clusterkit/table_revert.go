@@ -26,10 +26,10 @@ type tableRevertCmd struct {
 
 // Help implements kong.HelpProvider.
 func (*tableRevertCmd) Help() string {
-	return "The command reads all lines before it changes anything, so their order does not matter, and the directory " +
-		"TMPDIR needs room for them. It takes back the newest change first, and only where the row has had no later " +
-		"write, even one that was computed from a bad value. It removes created rows, and brings back deleted ones " +
-		"with the TTL that they had left. It reverts a transaction whole or not at all. " +
+	return "The command reads all lines before it changes anything, so their order does not matter, and the " +
+		"directory TMPDIR needs room for them. It takes back the newest change first, and only where the row has " +
+		"had no later write, even one that was computed from a bad value. It removes created rows, and brings back " +
+		"deleted ones with the TTL that they had left. It reverts a transaction whole or not at all. " +
 		"It refuses state machines and tables of locks, and needs the same rights as a restore.\n\n" +
 		"A deleted row stays absent if it was written and deleted again since. The command looks for that in the " +
 		"nodes' logs, and in the archive if those do not reach back to the time of the list. If neither can tell, it " +

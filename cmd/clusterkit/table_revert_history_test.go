@@ -99,11 +99,16 @@ func TestTableRevert_LeavesARowThatItsOwnerHasDeletedSince(t *testing.T) {
 			a.outrunLogs()
 			a.flags.Unverified = true
 		}, onlyAnn},
-		"in the last moment":     {func(a *accident) { a.list(); a.annReturns() }, onlyAnn},
-		"after a first run":      {func(a *accident) { a.list(); a.revert(); a.delete(ann) }, onlyAnn},
-		"without the archive":    {func(a *accident) { a.list(); a.moveArchive(); a.annReturns() }, onlyAnn},
-		"before the logs begin":  {func(a *accident) { a.list(); a.annReturns(); a.outrunLogs() }, onlyAnn},
-		"after the archive ends": {func(a *accident) { a.list(); a.outrunLogs(); a.stopArchiver(); a.annReturns() }, onlyAnn},
+		"in the last moment":    {func(a *accident) { a.list(); a.annReturns() }, onlyAnn},
+		"after a first run":     {func(a *accident) { a.list(); a.revert(); a.delete(ann) }, onlyAnn},
+		"without the archive":   {func(a *accident) { a.list(); a.moveArchive(); a.annReturns() }, onlyAnn},
+		"before the logs begin": {func(a *accident) { a.list(); a.annReturns(); a.outrunLogs() }, onlyAnn},
+		"after the archive ends": {func(a *accident) {
+			a.list()
+			a.outrunLogs()
+			a.stopArchiver()
+			a.annReturns()
+		}, onlyAnn},
 		"in a moved archive": {func(a *accident) {
 			a.list()
 			a.annReturns()

@@ -19,8 +19,12 @@ import (
 )
 
 const (
-	// scratchMemoryBytes is the size of a memtable, of which a Scratch has up to two, and that of its cache.
+	// scratchMemoryBytes is the size of a memtable for whole rows, and smallMemtableBytes is that for small items.
 	scratchMemoryBytes = 8 << 20
+	smallMemtableBytes = 2 << 20
+	// scratchCacheBytes is what the cache has for blocks. pebble also counts the memtables toward its size: one that
+	// grows, and one that it flushes or keeps for reuse.
+	scratchCacheBytes = 8 << 20
 	// memtableEntryBytes exceeds what a memtable needs for an entry on average, besides its key and its value.
 	memtableEntryBytes = 100
 )
@@ -36,26 +40,31 @@ type Scratch struct {
 	// flushed is closed at the end of the last flush, and is nil before the first. unflushed counts the bytes since.
 	flushed   <-chan struct{}
 	unflushed int
+	// memtableBytes is the size at which a flush starts.
+	memtableBytes int
 }
 
 // ScratchItem is a key of a Scratch, without a known prefix, and its value.
 type ScratchItem struct{ Suffix, Value []byte }
 
-// OpenScratch returns an empty Scratch. The caller must call Close after success.
-func OpenScratch() (*Scratch, error) {
+// OpenScratch returns an empty Scratch for small items. The caller must call Close after success.
+func OpenScratch() (*Scratch, error) { return openTemporary(smallMemtableBytes) }
+
+func openTemporary(memtableBytes int) (*Scratch, error) {
 	dir, err := os.MkdirTemp("", "clusterkit-archive-")
 	if err != nil {
 		return nil, ExplainTemporaryFile(err)
 	}
-	return openScratchIn(vfs.Default, dir)
+	return openScratchIn(vfs.Default, dir, memtableBytes)
 }
 
-func openScratchIn(fs vfs.FS, dir string) (_ *Scratch, err error) {
-	s := &Scratch{dir: dir, disk: &scratchDisk{FS: fs}}
+func openScratchIn(fs vfs.FS, dir string, memtableBytes int) (_ *Scratch, err error) {
+	s := &Scratch{dir: dir, disk: &scratchDisk{FS: fs}, memtableBytes: memtableBytes}
 	var fail context.CancelCauseFunc
 	s.healthy, fail = context.WithCancelCause(context.Background())
 	options := &pebble.Options{
-		FS: s.disk, DisableWAL: true, MemTableSize: scratchMemoryBytes, CacheSize: 3 * scratchMemoryBytes,
+		FS: s.disk, DisableWAL: true, CacheSize: int64(2*memtableBytes + scratchCacheBytes),
+		MemTableSize:       uint64(memtableBytes), //#nosec G115 -- a constant
 		FormatMajorVersion: pebble.FormatNewest, Logger: scratchLogger{dir: dir},
 		EventListener: &pebble.EventListener{BackgroundError: fail},
 		// pebble would block a write forever while it retries a flush to a full disk, so Set waits for flushes itself.
@@ -86,7 +95,7 @@ func (s *Scratch) Close() {
 // Set stores copies of a key and a value. The value must not be empty if Get is to find it.
 func (s *Scratch) Set(key, value []byte) error {
 	err := s.db.Set(key, value, pebble.NoSync)
-	if s.unflushed += len(key) + len(value) + memtableEntryBytes; err == nil && s.unflushed >= scratchMemoryBytes {
+	if s.unflushed += len(key) + len(value) + memtableEntryBytes; err == nil && s.unflushed >= s.memtableBytes {
 		err = s.startFlush()
 	}
 	return ExplainTemporaryFile(err)

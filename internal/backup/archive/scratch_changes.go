@@ -35,7 +35,7 @@ func rowAt(row tablebackup.Entry, written, now time.Duration) (tablebackup.Entry
 
 // openScratch returns an empty scratch. The caller must call close after success.
 func openScratch() (*scratch, error) {
-	store, err := OpenScratch()
+	store, err := openTemporary(scratchMemoryBytes)
 	if err != nil {
 		return nil, err
 	}

@@ -30,7 +30,7 @@ func TestScratch_ReportsAFullDiskInsteadOfWaiting(t *testing.T) {
 		if isFull {
 			disk = fullDisk{disk}
 		}
-		store, err := openScratchIn(disk, t.TempDir())
+		store, err := openScratchIn(disk, t.TempDir(), scratchMemoryBytes)
 		must(t, err)
 		s := &scratch{store: store}
 		row := storedChange{Change: tablebackup.Change{Kind: tablebackup.ChangePut}}
@@ -51,7 +51,7 @@ func TestScratch_ReportsAFullDiskInsteadOfWaiting(t *testing.T) {
 
 func TestScratch_AscendsWithinAPrefix(t *testing.T) {
 	t.Parallel()
-	s, err := openScratchIn(vfs.Default, t.TempDir())
+	s, err := openScratchIn(vfs.Default, t.TempDir(), smallMemtableBytes)
 	must(t, err)
 	defer s.Close()
 	for _, key := range []string{"b", "a\xff\xff", "a\xff2", "a\xff1", "a\xff", "a\xfe"} {

@@ -13,8 +13,8 @@
 // It takes back a transaction whole or not at all, unless Options.Partial is set. A change that stays also keeps the
 // older changes of its row, and with them their transactions.
 //
-// An absent row has no revision, so Run looks for its later changes in the logs; see history.go. If they cannot show that
-// there was none, it brings the row back only with Options.Unverified.
+// An absent row has no revision, so Run looks for its later changes in the logs; see history.go. If they cannot show
+// that there was none, it brings the row back only with Options.Unverified.
 //
 // It keeps no record of its work. A second run sees that the rows have their old values, and changes nothing.
 //

@@ -35,7 +35,7 @@ type Options struct {
 	// Progress, unless it is nil, gets the number of changes that have an outcome. It runs on the caller's goroutine.
 	Progress func(decided int)
 
-	// Tests set the rest. maxRows and windowBytes replace tablebackup.MaxRevertRows and the constant, unless they are 0.
+	// Tests set the rest. Unless they are 0, these two replace tablebackup.MaxRevertRows and the constant windowBytes.
 	maxRows, windowBytes int
 	// observe, unless it is nil, gets each change with its outcome.
 	observe func(*change)

@@ -248,7 +248,8 @@ func TestRun_TakesTheDeletesOfLinesWithoutATrail(t *testing.T) {
 func TestRun_NoticesADeleteDuringEarlierWindows(t *testing.T) {
 	t.Parallel()
 	m := play("n=0,x=7 !n=1,x=- !n=2")
-	got := m.mustRevert(t, Options{windowBytes: 1}, func(r *tablebackup.RevertRequest) (tablebackup.RevertResponse, error) {
+	options := Options{windowBytes: 1}
+	got := m.mustRevert(t, options, func(r *tablebackup.RevertRequest) (tablebackup.RevertResponse, error) {
 		if len(r.Writes) > 0 {
 			m.commit(false, map[string]string{"{a}x": "5"})
 			m.commit(false, map[string]string{"{a}x": absent})

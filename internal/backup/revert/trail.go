@@ -123,8 +123,8 @@ func (t *Trails) readArchive(ctx context.Context) error {
 		}
 		i, found := current[log]
 		if !found || t.stretches[i].Through != positionOf(page.After) {
-			i = len(t.stretches)
-			t.stretches = append(t.stretches, Trail{Archive: []byte(dir), Partition: log.partition, Partitions: log.count})
+			stretch := Trail{Archive: []byte(dir), Partition: log.partition, Partitions: log.count}
+			i, t.stretches = len(t.stretches), append(t.stretches, stretch)
 		}
 		current[log], t.stretches[i].Through = i, positionOf(page.Through)
 		return storeRevisions(t.revisions, &page.Page, isListed, key{}.number(uint64(i))) //#nosec G115 -- an index
