@@ -41,11 +41,16 @@ func (r *rollout) startClient(ctx context.Context, build string) error {
 }
 
 // checkBackup takes a backup through each node, and verifies it with the new CLI. Call it without a load, because a
-// backup fails while the custom data keeps changing.
+// backup of 0.1.0 fails while the custom data keeps changing.
 func (r *rollout) checkBackup(ctx context.Context) error {
 	path := filepath.Join(r.Cluster.Spec.Dir, "backup")
 	for _, n := range r.Nodes() {
-		if err := n.Backup(ctx, path); err != nil {
+		const acceptHooks = "--without-own-store" // The CLI of 0.1.0 neither needs nor knows it.
+		err := n.Backup(ctx, path)
+		if err != nil && strings.Contains(err.Error(), acceptHooks) {
+			err = n.Backup(ctx, path, acceptHooks)
+		}
+		if err != nil {
 			return err
 		}
 		//#nosec G204 -- a program of this checkout

@@ -51,11 +51,11 @@ func (n *Node) cliProgram(ctx context.Context) (string, error) {
 func (n *Node) cliFlags() []string { return []string{"--addr", n.Addr(HTTP), "--token-in-clear"} }
 
 // Backup writes a backup of the node's cluster to a file, with RunCLI. After an error the file is incomplete.
-func (n *Node) Backup(ctx context.Context, path string) error {
+func (n *Node) Backup(ctx context.Context, path string, flags ...string) error {
 	file, err := os.Create(path) //#nosec G304 -- the caller chooses the file
 	if err != nil {
 		return err
 	}
-	err = n.RunCLI(ctx, file, "backup")
+	err = n.RunCLI(ctx, file, append([]string{"backup"}, flags...)...)
 	return errors.Join(err, file.Close())
 }
