@@ -105,7 +105,8 @@ func (r *rollout) restoreArchive(ctx context.Context) error {
 	}
 	archived := slices.DeleteFunc(sinceStart(r.features), func(f feature) bool { return !f.isArchived })
 	return r.With(ctx, system.EveryFeature(r.newBuild), spec, func(ctx context.Context, empty *command.Trial) error {
-		if err := empty.Nodes()[0].RunCLI(ctx, nil, "restore", reader.Dir, "--at", "latest"); err != nil {
+		err := empty.Nodes()[0].RunCLI(ctx, nil, "restore", reader.Dir, "--at", "latest", "--older-store")
+		if err != nil {
 			return err
 		}
 		if err := verifyFeatures(ctx, archived, empty.Nodes()); err != nil {
