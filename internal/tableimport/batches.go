@@ -21,7 +21,7 @@ const (
 	batchBytes = 7 << 20
 	// maxBatchDelay is how long a line waits for the rest of its batch, if the input is slow.
 	maxBatchDelay = 200 * time.Millisecond
-	// chunkBytes is the most that a transform.Reader returns at once.
+	// chunkBytes is the most that a transform.Reader returns in one call.
 	chunkBytes = 4 << 10
 	// readBytes is the size of the reads from the input.
 	readBytes = 256 << 10
@@ -42,8 +42,8 @@ type batcher struct {
 	err error
 }
 
-// newBatcher starts to read the input, until ctx is done. Nobody waits for that goroutine, because a read from a pipe
-// cannot be interrupted.
+// newBatcher starts to read the input, until ctx is done. Run does not wait for that goroutine, because a read from
+// a pipe cannot be interrupted.
 func newBatcher(ctx context.Context, input io.Reader) *batcher {
 	b := &batcher{chunks: make(chan []byte, batchBytes/chunkBytes)}
 	text := transform.NewReader(bufio.NewReaderSize(input, readBytes), unicode.BOMOverride(transform.Nop))

@@ -182,7 +182,7 @@ func (b *bank) increment(key string) {
 	}
 }
 
-func TestImport_NeverChangesAKeyThatTheApplicationCreatesMeanwhile(t *testing.T) {
+func TestImport_NeverChangesAKeyThatTheApplicationCreatesConcurrently(t *testing.T) {
 	withBank(t, 3, func(t *testing.T, b *bank) {
 		const keys = 600
 		b.Delay(1, time.Millisecond)

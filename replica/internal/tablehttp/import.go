@@ -111,7 +111,7 @@ func (b *importBatch) split(body []byte, lines int) {
 	}
 }
 
-// convert sets the mutations on all processors, because that costs more than writing them. It returns only an error
+// convert sets the mutations on all CPUs, because that costs more than writing them. It returns only an error
 // for which no line is at fault.
 func (b *importBatch) convert(ctx context.Context) error {
 	b.mutations = make([]protocol.Mutation, len(b.rows))

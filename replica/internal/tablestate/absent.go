@@ -8,7 +8,7 @@ import (
 	"github.com/skshohagmiah/clusterkit/replica/internal/protocol"
 )
 
-// An import writes a thousand new keys at once, each on the condition that it is absent. Reading them one by one would
+// An import writes a thousand new keys together, each on the condition that it is absent. Reading them one by one would
 // cost almost as much as writing them. But the keys of an import often come in order, and fall into one gap between the
 // stored keys. One seek then shows that all of them are absent.
 
