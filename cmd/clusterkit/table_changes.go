@@ -30,9 +30,9 @@ func (*tableChangesCmd) Help() string {
 	return "The command prints one line of JSON for each change, oldest first, with its time, key, old value and new " +
 		`value. Filter the lines with grep or jq, and pass them to "clusterkit table revert". The field "transaction" ` +
 		`names the write, and "changes" counts the rows that it has changed in all tables.` + "\n\n" +
-		"If changes of these tables may be missing, the command lists the rest, names the times and the partitions, " +
-		"and exits with status 3. It reads the full backup before the period, so the directory TMPDIR needs room " +
-		"for the tables."
+		"If changes of these tables may be missing, the command lists the rest, names the times and the " +
+		"partitions, and exits with status 3. It reads the full backup before the period, so the directory TMPDIR " +
+		"needs room for the tables."
 }
 
 // Run prints the changes, and then the gaps.
