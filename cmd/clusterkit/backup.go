@@ -41,8 +41,8 @@ func (*backupCmd) Help() string {
 		"With --follow, the command reads the logs of all tables and state machines once a second, so that " +
 		`"clusterkit restore --at" can go back to any moment. The settings, the metadata and a store are only in ` +
 		"the daily backups. The cluster never waits for the command, and the command waits through an outage. If it " +
-		"has missed changes, it logs a gap, and exports those partitions again. A split, a drop, a restore " +
-		"and a loss of writes start a new full backup. A file never changes unless its name ends in .open or " +
+		"has missed changes, it logs a gap, and exports those partitions again. A split and a restore " +
+		"start a new full backup. A file never changes unless its name ends in .open or " +
 		".partial. The command deletes no file, " +
 		"so delete those that are older than you need, but keep at least two days.\n\n" +
 		`See also "clusterkit verify-backup" and "clusterkit restore".`

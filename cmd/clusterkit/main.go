@@ -23,7 +23,7 @@ const (
 	exitOK         = 0
 	exitFailed     = 1 // the operation failed or was rejected
 	exitUsage      = 2
-	exitIncomplete = 3 // a backup, a restore, a list of changes or a revert has left something out
+	exitIncomplete = 3 // a backup, a restore, a list of changes, a revert or an import has left something out
 )
 
 // The exit codes of "status --check" besides exitOK. A usage error thus counts as critical too.

@@ -36,6 +36,8 @@ const (
 	operationTimeout = 15 * time.Second
 	// MaxResponseBytes limits a response body. It is several times the largest valid response.
 	MaxResponseBytes = 256 << 20
+	// maxReservedBytes is how far the client trusts the stated length of a body. It covers a page of a backup.
+	maxReservedBytes = 8 << 20
 	// maxErrorBytes limits the body of an error response.
 	maxErrorBytes = 64 << 10
 	// expectContinueBytes is the body size above which a request uses "Expect: 100-continue".
@@ -198,11 +200,12 @@ func DecodeResponse(resp *http.Response, result any) error {
 	if contentType := resp.Header.Get("Content-Type"); !strings.HasPrefix(contentType, "application/json") {
 		return NotAPIError(u, fmt.Sprintf("content type %q", contentType))
 	}
-	body, err := io.ReadAll(io.LimitReader(resp.Body, MaxResponseBytes))
-	if err != nil {
+	var body bytes.Buffer
+	body.Grow(int(min(max(resp.ContentLength, 0), maxReservedBytes)) + bytes.MinRead)
+	if _, err := body.ReadFrom(io.LimitReader(resp.Body, MaxResponseBytes)); err != nil {
 		return fmt.Errorf("read response from %s: %w", u.Host, err)
 	}
-	err = json.Unmarshal(body, result)
+	err := json.Unmarshal(body.Bytes(), result)
 	if errors.Is(err, version.ErrIncompatible) {
 		return err
 	}

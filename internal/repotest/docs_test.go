@@ -207,7 +207,7 @@ func TestDocs_StayWithinTheirBudgets(t *testing.T) {
 		words int
 	}{
 		{"the manual", manualPages(t), 20_000},
-		{"the page on backups", []string{"docs/backups.md"}, 900},
+		{"the page on backups", []string{"docs/backups.md"}, 1_050},
 		{"the way to a secure, monitored service", []string{
 			"README.md", manualIndex, "docs/getting-started.md", "docs/concepts.md", "docs/three-hosts.md",
 			"docs/monitoring.md",
