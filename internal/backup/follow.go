@@ -236,11 +236,9 @@ func (a *archiver) readChanges(
 	return page, changes, err
 }
 
-// refreshAddresses learns of new nodes, because a long-running command may outlive all that it has known.
+// refreshAddresses learns of new nodes, because a long-running command may outlive all that it has known. It also asks
+// if it knows no other node, because the cluster may have had only one.
 func (a *archiver) refreshAddresses(ctx context.Context) {
-	if len(a.client.OtherAddrs) == 0 && a.client.Addr == a.chosenAddr {
-		return // --addr is that of a load balancer or a tunnel.
-	}
 	ctx, cancel := context.WithTimeout(ctx, roundInterval)
 	defer cancel()
 	fresh := adminclient.Batch{Client: a.client.Client}
