@@ -46,19 +46,9 @@ func (x *exportedTables) hasRepeated() bool {
 
 // requests returns the requests that "clusterkit restore" would send.
 func (x *exportedTables) requests(t *testing.T, options tablebackup.Options) []*tablebackup.Chunk {
-	summary := tablebackup.NewSummary()
-	for _, chunk := range x.chunks {
-		must(t, summary.Add(chunk))
-	}
-	plan, err := summary.Plan(options)
+	requests, err := tablebackup.Requests(x.chunks, options)
 	must(t, err)
-	requests := []*tablebackup.Chunk{plan.Begin()}
-	for _, chunk := range x.chunks {
-		request, _, err := plan.Convert(chunk)
-		must(t, err)
-		requests = append(requests, request)
-	}
-	return append(requests, plan.Publish())
+	return requests
 }
 
 // keys returns the sorted keys that a restore would write, each after its table and a slash.

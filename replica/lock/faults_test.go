@@ -198,19 +198,9 @@ func TestToken_IncreasesThroughFailoverSplitAndRestore(t *testing.T) {
 
 // restore sends the requests of "clusterkit restore".
 func (c testCluster) restore(backup []*tablebackup.Chunk) {
-	summary := tablebackup.NewSummary()
-	for _, chunk := range backup {
-		c.expect(summary.Add(chunk), nil)
-	}
-	plan, err := summary.Plan(tablebackup.Options{})
+	requests, err := tablebackup.Requests(backup, tablebackup.Options{})
 	c.expect(err, nil)
-	requests := []*tablebackup.Chunk{plan.Begin()}
-	for _, chunk := range backup {
-		request, _, err := plan.Convert(chunk)
-		c.expect(err, nil)
-		requests = append(requests, request)
-	}
-	for _, request := range append(requests, plan.Publish()) {
+	for _, request := range requests {
 		data, err := json.Marshal(request)
 		c.expect(errors.Join(err, service.Of(c.on(1).node).Import(c.ctx, data)), nil)
 	}

@@ -76,11 +76,7 @@ func (c *cluster) backUp() *backup {
 }
 
 func (b *backup) plan(options tablebackup.Options) *tablebackup.Plan {
-	summary := tablebackup.NewSummary()
-	for _, chunk := range b.chunks {
-		must(0, summary.Add(chunk))
-	}
-	return must(summary.Plan(options))
+	return must(tablebackup.PlanOf(b.chunks, options))
 }
 
 func (c *cluster) importChunk(chunk *tablebackup.Chunk) error {
@@ -90,16 +86,12 @@ func (c *cluster) importChunk(chunk *tablebackup.Chunk) error {
 // loadBackup sends all requests of a restore but the last, each of them twice. The result sends the last one.
 func (c *cluster) loadBackup(b *backup, options tablebackup.Options) (publish func() error) {
 	c.t.Helper()
-	plan := b.plan(options)
-	requests := []*tablebackup.Chunk{plan.Check(), plan.Begin()}
-	for _, chunk := range b.chunks {
-		request, _, err := plan.Convert(chunk)
-		requests = append(requests, must(request, err))
-	}
-	for _, request := range requests {
+	requests := append([]*tablebackup.Chunk{b.plan(options).Check()}, must(tablebackup.Requests(b.chunks, options))...)
+	last := len(requests) - 1
+	for _, request := range requests[:last] {
 		c.succeed(c.importChunk(request), c.importChunk(request))
 	}
-	return func() error { return c.importChunk(plan.Publish()) }
+	return func() error { return c.importChunk(requests[last]) }
 }
 
 // restore restores a backup that was made without load, and expects its totals from then on.
