@@ -1,274 +1,142 @@
 package matrix
 
 import (
-	"bytes"
 	"context"
-	"encoding/json"
-	"errors"
 	"fmt"
+	"io"
+	"log/slog"
 	"maps"
-	"net/http"
-	"regexp"
+	"os"
+	"path/filepath"
 	"slices"
 	"sync"
 	"time"
 
 	"github.com/skshohagmiah/clusterkit"
-	"github.com/skshohagmiah/clusterkit/internal/util/wakeup"
+	"github.com/skshohagmiah/clusterkit/internal/attach"
+	"github.com/skshohagmiah/clusterkit/internal/backup"
+	"github.com/skshohagmiah/clusterkit/internal/backup/archive"
+	"github.com/skshohagmiah/clusterkit/internal/topology"
 	"github.com/skshohagmiah/clusterkit/replica/tablebackup"
 )
 
-// roundInterval and roundRetryInterval are the pauses of "clusterkit backup --follow".
-const roundInterval, roundRetryInterval = time.Second, 200 * time.Millisecond
-
-// archiver speaks the protocol of "clusterkit backup --follow", and keeps a copy of the cluster's data in memory. It
-// asks the nodes in turn, including those that hang. Only one goroutine at a time may use it.
+// archiver runs "clusterkit backup --follow" during one event, and checks the archive afterwards.
 type archiver struct {
 	world *world
-	turn  int
-	// next is the next request for changes.
-	next tablebackup.ChangesRequest
-	// copies has an element for each position of next. That is nil if the partition needs an export.
-	copies []*partitionCopy
-	// readAt has, for each partition, a topology from before the last page that has reached the end of its log.
-	readAt []*clusterkit.Topology
-
-	wasInterrupted bool
-	needlessGaps   []string
+	dir   string
+	// before is the topology when the archiver started.
+	before *clusterkit.Topology
+	tap    *roundTap
+	// stop ends the command, and returns its error.
+	stop func() error
 }
 
-// rowName is a key of a table, or that of a command of a state machine.
-type rowName struct{ table, key string }
-
-type partitionCopy struct {
-	// rows has the values of the keys, and the indexes of the commands.
-	rows map[rowName]string
-	// exported has the Snapshot.Index of each machine. That of the tables has the name "".
-	exported map[string]uint64
-}
-
-// startArchiver takes a full export, and then follows the changes in the background, if the feature has an archiver.
-// The result ends that and checks the copy, for which no call may be in flight.
-func (w *world) startArchiver() (stopAndCheck func()) {
+// startArchiver returns once the archiver has its full backup. It returns nil if the feature has no archiver.
+func (w *world) startArchiver() *archiver {
 	if !w.feature.hasArchiver {
-		return func() {}
+		return nil
 	}
-	a, lossesBefore := &archiver{world: w}, w.lossCount()
+	dir, err := os.MkdirTemp(filepath.Dir(w.cluster.DataDir(0)), "archive-") // That is in memory, where possible.
+	panicOn(err)
+	a := &archiver{world: w, dir: dir, before: w.topology(), tap: newRoundTap(w)}
 	w.isHistoryBroken = false
-	a.catchUp()
-	ctx, cancel := context.WithCancel(w.t.Context())
-	var rounds sync.WaitGroup
-	w.t.Cleanup(rounds.Wait)
-	rounds.Go(func() {
-		for pause := roundInterval; wakeup.Sleep(ctx, pause); {
-			if pause = roundInterval; a.advance(ctx) != nil {
-				pause = roundRetryInterval
-			}
-		}
-	})
-	return func() {
-		cancel()
-		rounds.Wait()
-		a.catchUp()
-		a.compare()
-		hasLoss := w.lossCount() > lossesBefore
-		w.expect(a.wasInterrupted || !hasLoss, "the archiver has learned of the loss")
-		w.expect(a.wasInterrupted == (hasLoss || w.isHistoryBroken),
-			"the archiver starts again exactly after a loss, a split, a drop or a restore")
-		if len(a.needlessGaps) > 0 && !hasLoss {
-			w.fatalf("the archiver has a needless gap: %s", a.needlessGaps[0])
-		}
-	}
+	a.start()
+	a.awaitMoment(time.Now())
+	return a
 }
 
-func (w *world) lossCount() (count uint64) {
-	for _, p := range w.topology().Partitions {
-		count += p.Losses
-	}
-	return count
-}
-
-func (a *archiver) catchUp() {
+func (a *archiver) start() {
 	w := a.world
-	w.await("the archiver has caught up", recoveryLimit, func() error { return a.advance(w.within(recoveryLimit)) })
+	client := w.adminClient()
+	client.Dial = a.tap.dial
+	logger := slog.New(slog.NewTextHandler(w.t.Output(), &slog.HandlerOptions{ReplaceAttr: w.withTimeOfHistory}))
+	ctx, cancel := context.WithCancel(w.t.Context())
+	result := make(chan error, 1)
+	go func() {
+		result <- backup.Follow(ctx, client, backup.FollowOptions{Dir: a.dir, Now: time.Now, Logger: logger})
+	}()
+	stop := sync.OnceValue(func() error {
+		cancel()
+		return <-result
+	})
+	w.t.Cleanup(func() { _ = stop() }) // Only a test that has failed has not called it yet.
+	a.stop = stop
 }
 
-// advance reads one round of changes. If that reaches the end of all logs, it exports the partitions that need it. It
-// returns nil if the copy then has every write that was acknowledged before the call.
-func (a *archiver) advance(ctx context.Context) error {
-	a.turn++
-	e, ok := a.world.load.entryAt(a.turn)
-	if !ok {
-		return errors.New("no node runs")
-	}
-	before := e.node.Snapshot()
-	var changes tablebackup.Changes
-	if _, err := export(ctx, e, a.next.Cursor(), &changes); err != nil {
-		return err
-	}
-	if changes.Interruption != "" {
-		a.world.logf("the archiver has an interruption: %s", changes.Interruption)
-		a.next, a.wasInterrupted = tablebackup.ChangesRequest{}, true
-		return errors.New(changes.Interruption)
-	}
-	if a.next.Version == 0 {
-		a.next.Positions = make([]tablebackup.Position, changes.Partitions)
-		a.copies = make([]*partitionCopy, changes.Partitions)
-		a.readAt = make([]*clusterkit.Topology, changes.Partitions)
-	}
-	a.next.Version = changes.Version
-	for _, page := range changes.Pages {
-		if page.Gap != "" {
-			a.judgeGap(page, e.node.Snapshot())
-			a.copies[page.Partition] = nil
-		} else if c := a.copies[page.Partition]; c != nil {
-			c.addChanges(page.Entries)
-		}
-		if a.next.Positions[page.Partition] = page.Through; !page.More {
-			a.readAt[page.Partition] = before
-		}
-	}
-	if changes.More || len(changes.Pages) < changes.Partitions {
-		return fmt.Errorf("%d of %d partitions have responded, or have more", len(changes.Pages), changes.Partitions)
-	}
-	return exportMissing(ctx, e, a.copies)
-}
-
-// judgeGap records a gap as needless if a replica has the missing entries. That is one which is in sync now, and was
-// when the archiver last reached the end of the log, unless it has moved away and back. It may have restarted once,
-// because it then replays its log, and no event writes enough to trim that.
-func (a *archiver) judgeGap(page tablebackup.Page, now *clusterkit.Topology) {
-	then := a.readAt[page.Partition]
-	if then == nil || len(then.Partitions) != len(now.Partitions) {
-		return // This is the first position, or an interruption is due.
-	}
-	a.world.logf("the archiver has a gap in partition %d: %s", page.Partition, page.Gap)
-	canMove := max(len(then.Nodes), len(now.Nodes)) > now.Config.ReplicationFactor
-	for _, old := range then.Partitions[page.Partition].Replicas {
-		r := now.Partitions[page.Partition].Replica(old.Node)
-		if r == nil || r.State != clusterkit.ReplicaInSync || old.State != clusterkit.ReplicaInSync {
-			continue
-		}
-		was, is := then.Node(r.Node), now.Node(r.Node)
-		hasStayed := is.UUID == was.UUID && (r.Session == old.Session || !canMove)
-		if hasStayed && is.Incarnation <= was.Incarnation+1 {
-			a.needlessGaps = append(a.needlessGaps,
-				fmt.Sprintf("%s has the entries of partition %d, but %s", r.Node, page.Partition, page.Gap))
-		}
+// readdress restarts the archiver with the address of a running node, as its log advises. That is for an event which
+// replaces all nodes between two rounds. In any other, the archiver must find the new nodes by itself.
+// A nil archiver does nothing.
+func (a *archiver) readdress() {
+	if a != nil {
+		a.world.must("backup --follow", a.stop())
+		a.start()
 	}
 }
 
-// usualKey matches the keys of load.newKey. Only package replica can decode a command, but its key is plain text.
-var usualKey = regexp.MustCompile(`key-\d{5}`)
-
-// addChanges applies the Entries of a page, except for those that the export has had.
-func (c *partitionCopy) addChanges(entries []byte) {
-	for entry, err := range tablebackup.UnpackLog(entries) {
-		panicOn(err)
-		for _, change := range entry.Changes {
-			name := rowName{change.Table, string(change.Key)}
-			switch {
-			case change.Kind == tablebackup.ChangeCommand:
-				name.key = string(usualKey.Find(change.Value)) // An upgrade has none.
-				if name.key != "" && change.Revision > c.exported[change.Table] {
-					c.rows[name] += fmt.Sprint("command ", change.Revision) // A repeated command must show.
-				}
-			case entry.Index <= c.exported[""]:
-			case change.Kind == tablebackup.ChangePut:
-				c.rows[name] = string(change.Value)
-			default:
-				delete(c.rows, name)
-			}
-		}
+// withTimeOfHistory gives a line of a log the time that world.logf would.
+func (w *world) withTimeOfHistory(_ []string, attr slog.Attr) slog.Attr {
+	if attr.Key == slog.TimeKey {
+		return slog.Duration("archiver", w.now())
 	}
+	return attr
 }
 
-// exportMissing replaces the nil elements of copies, which has one for each partition. After an error it replaces none.
-func exportMissing(ctx context.Context, e entry, copies []*partitionCopy) error {
-	selection := tablebackup.Selection{Count: len(copies)}
-	exported := make(map[int]*partitionCopy)
-	for partition, c := range copies {
-		if c == nil {
-			selection.Partitions = append(selection.Partitions, partition)
-			exported[partition] = &partitionCopy{rows: make(map[rowName]string), exported: make(map[string]uint64)}
-		}
-	}
-	cursor := selection.Cursor()
-	if len(exported) == len(copies) {
-		cursor = ""
-	}
-	parts := make(map[uint64][]tablebackup.Part)
-	for hasMore := len(exported) > 0; hasMore; hasMore = cursor != "" {
-		var chunk tablebackup.Chunk
-		var err error
-		if cursor, err = export(ctx, e, cursor, &chunk); err != nil {
+// catchUp returns a moment that must have every write which was acknowledged before the call.
+func (a *archiver) catchUp() time.Time {
+	_, latest := a.awaitMoment(time.Now().Add(archive.MaxLoss))
+	return latest
+}
+
+// awaitMoment waits until the newest moment that can be restored is no older than earliest.
+func (a *archiver) awaitMoment(earliest time.Time) (index *archive.Index, latest time.Time) {
+	a.world.await("the archiver has caught up", recoveryLimit, func() (err error) {
+		if index, err = archive.Open(a.dir); err != nil {
 			return err
 		}
-		if chunk.Catalog != nil && len(chunk.Catalog.Gaps) > 0 {
-			return fmt.Errorf("the export is incomplete: %v", chunk.Catalog.Gaps)
+		if latest, err = index.Timeline().Latest(); err == nil && latest.Before(earliest) {
+			return fmt.Errorf("its newest moment is %v old", time.Since(latest))
 		}
-		for _, part := range chunk.Parts {
-			snapshot := part.Snapshot
-			if snapshot.Count != len(copies) {
-				return errors.New("the partitions were split during the export")
-			}
-			if parts[snapshot.ID] = append(parts[snapshot.ID], part); part.Last {
-				exported[snapshot.Partition].addSnapshot(parts[snapshot.ID])
-			}
-		}
-	}
-	for partition, c := range exported {
-		copies[partition] = c
-	}
-	return nil
+		return err
+	})
+	return index, latest
 }
 
-// addSnapshot adds the parts of a complete snapshot.
-func (c *partitionCopy) addSnapshot(parts []tablebackup.Part) {
-	snapshot := parts[len(parts)-1].Snapshot
-	c.exported[snapshot.Machine.Name] = snapshot.Index
-	var archive []byte
-	for _, part := range parts {
-		archive = append(archive, part.Archive...)
-		panicOn(tablebackup.Unpack(part.Entries, func(e tablebackup.Entry) {
-			c.rows[rowName{e.Table, string(e.Key)}] = string(e.Value)
-		}))
+// stopAndCheck ends the archiver, and checks its archive. No call may be in flight. A nil archiver does nothing.
+func (a *archiver) stopAndCheck() {
+	if a == nil {
+		return
 	}
-	// An archive has its files as they are, and tallyFile is the last one.
-	if start := bytes.Index(archive, []byte(`{"Last":`)); start >= 0 {
-		var state tallyState
-		panicOn(json.Unmarshal(archive[start:], &state))
-		for key, found := range state.Marks {
-			c.rows[rowName{snapshot.Machine.Name, key}] = fmt.Sprint("command ", found.Index)
-		}
-	}
-}
-
-// export sends a cursor to a node, decodes the data of the response into result, and returns the next cursor.
-func export(ctx context.Context, e entry, cursor string, result any) (next string, err error) {
-	ctx, cancel := context.WithCancel(ctx)
-	defer cancel()
-	defer context.AfterFunc(e.ctx, cancel)()
-	var response struct {
-		Data json.RawMessage
-		Next string
-	}
-	err = requestOf(ctx, e.node, http.MethodPost, "/backup/export", map[string]any{"from": cursor}, &response)
-	if err != nil {
-		return "", err
-	}
-	return response.Next, json.Unmarshal(response.Data, result)
-}
-
-// compare checks the copy against a new export. The ledger shows that they do not both lack a write.
-func (a *archiver) compare() {
 	w := a.world
-	fresh := make([]*partitionCopy, len(a.copies))
-	w.must("export", exportMissing(w.within(operationLimit), w.load.entryOf(w.anyNode()), fresh))
-	got, want := allRows(a.copies), allRows(fresh)
+	a.catchUp()
+	w.must("backup --follow", a.stop())
+	index, err := archive.Open(a.dir)
+	w.must("open the archive", err)
+	latest, err := index.End()
+	w.must("find the newest moment", err)
+	moment, err := exportMoment(w.within(operationLimit), index, latest)
+	w.must("merge the newest moment", err)
+
+	a.expectNoSilentGap(moment)
+	lost := a.lostPartitions()
+	for _, p := range lost {
+		w.expect(len(index.Timeline().Gaps) > 0 && isExportedSince(moment, p.Index, p.LossIndex),
+			"the archiver has learned of the loss in %s", p.ID)
+	}
+	if len(lost) == 0 {
+		a.expectNoNeedlessGap()
+	}
+	panicOn(os.RemoveAll(a.dir))
+}
+
+// expectNoSilentGap compares the newest moment with a new backup. The ledger shows that they do not both lack a write.
+func (a *archiver) expectNoSilentGap(moment []*tablebackup.Chunk) {
+	w := a.world
+	fresh, err := readExport(w.backUp())
+	w.must("read the backup", err)
+	got, want := w.restoredRows(moment), w.restoredRows(fresh)
 	for _, name := range slices.Concat(slices.Collect(maps.Keys(got)), slices.Collect(maps.Keys(want))) {
 		if got[name] != want[name] {
-			w.fatalf("the archiver has a silent gap: its copy has %.40q for %s in %q, and the cluster has %.40q",
+			w.fatalf("the archiver has a silent gap: its archive has %.40q for %q in %q, and the cluster has %.40q",
 				got[name], name.key, name.table, want[name])
 		}
 	}
@@ -277,10 +145,56 @@ func (a *archiver) compare() {
 	}
 }
 
-func allRows(copies []*partitionCopy) map[rowName]string {
-	rows := make(map[rowName]string)
-	for _, c := range copies {
-		maps.Copy(rows, c.rows)
+// lostPartitions returns those that have reported a loss since the archiver started.
+func (a *archiver) lostPartitions() (lost []*topology.Partition) {
+	w := a.world
+	for _, p := range attach.Of(w.cluster.Node(w.anyNode())).Topology().Partitions {
+		if p.Index < len(a.before.Partitions) && p.Losses > a.before.Partitions[p.Index].Losses {
+			lost = append(lost, p)
+		}
 	}
-	return rows
+	return lost
+}
+
+// isExportedSince reports whether the tables of a partition come from an export with at least that topology version.
+// The log of a partition does not show a loss, so an older export may have writes that the cluster no longer has.
+func isExportedSince(moment []*tablebackup.Chunk, partition int, version uint64) bool {
+	return slices.ContainsFunc(moment, func(chunk *tablebackup.Chunk) bool {
+		return slices.ContainsFunc(chunk.Parts, func(part tablebackup.Part) bool {
+			s := part.Snapshot
+			return part.Last && s.Machine.Name == "" && s.Partition == partition && s.Version >= version
+		})
+	})
+}
+
+// expectNoNeedlessGap checks an event without a loss. The nodes must have sent all entries that a replica had, and the
+// archiver must have made no export that it could do without.
+func (a *archiver) expectNoNeedlessGap() {
+	w, seen := a.world, a.tap.result()
+	w.expect(seen.pages > 0, "the test has seen the responses to the archiver")
+	if len(seen.needlessGaps) > 0 {
+		w.fatalf("the archiver has a needless gap: %s", seen.needlessGaps[0])
+	}
+	exports, err := filepath.Glob(filepath.Join(a.dir, "*.gz"))
+	panicOn(err)
+	hasStartedAgain := seen.interruptions > 0 || len(exports) > 1+seen.roundsWithGaps
+	w.expect(!hasStartedAgain || w.isHistoryBroken,
+		"the archiver starts again only after a loss, a split, a drop or a restore")
+}
+
+// exportMoment returns the chunks that "clusterkit restore --at" merges from the files of an archive.
+func exportMoment(ctx context.Context, index *archive.Index, at time.Time) (chunks []*tablebackup.Chunk, _ error) {
+	moment, err := index.Moment(ctx, at, nil)
+	if err != nil {
+		return nil, err
+	}
+	defer moment.Close()
+	read := func(source archive.Source, visit func(*tablebackup.Chunk) error) error {
+		return index.ReadSource(ctx, source, func(file io.Reader) error { return visitExport(file, visit) })
+	}
+	err = moment.Export(ctx, read, func(chunk *tablebackup.Chunk) error {
+		chunks = append(chunks, chunk)
+		return nil
+	})
+	return chunks, err
 }

@@ -133,6 +133,7 @@ func stopCopies(w *world) {
 	resume := w.pauseRebalancing() // Otherwise the planner would also copy for the sake of the new nodes.
 	w.add(w.size)
 	w.stop(blue...)
+	w.archiver.readdress()
 	resume()
 	w.retire(blue)
 }

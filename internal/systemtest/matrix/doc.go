@@ -24,8 +24,8 @@
 //   - After a planned change, no owner serves before its predecessor has saved its state in memory.
 //   - A faulty build of a state machine halts its rollout, and its rollback needs no operator.
 //   - A query of all partitions finds each acknowledged key exactly once, or fails.
-//   - The copy of an archiver ends equal to the cluster. It starts again exactly after a loss, a split, a drop or a
-//     restore, and has a gap only if no in-sync replica has kept the entries.
+//   - The newest moment of "clusterkit backup --follow" equals a new backup. The archiver notices every loss. It starts
+//     again only after a loss, a split, a drop or a restore, and skips entries only if no in-sync replica has them.
 //   - No Write or Read runs on a store before its hook has promoted it.
 //   - Package store never overlaps two changes of a partition, and drops the partitions that a node has given up.
 //   - A job or a lock has one holder, and its tokens rise. A failure that leaves a quorum interrupts none elsewhere.

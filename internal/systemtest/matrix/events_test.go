@@ -76,6 +76,13 @@ func tablesOrMachines(f feature, _ int) string {
 	return ""
 }
 
+func packageStore(f feature, _ int) string {
+	if !f.hasBackend {
+		return "the feature does not use package store"
+	}
+	return ""
+}
+
 func dataOnDisk(f feature, _ int) string {
 	if len(f.dataDirs) == 0 {
 		return "the feature keeps no data on disk"

@@ -29,6 +29,8 @@ type write struct {
 	holders map[int]bool
 	// excused means that the test has destroyed the last copy.
 	excused bool
+	// reverted means that the test has restored a backup which may lack the write.
+	reverted bool
 	// missed means that a read did not find the key after the acknowledgement.
 	missed bool
 	// lossesBefore is the Partition.Losses of the key when the write began.
@@ -157,6 +159,17 @@ func (l *ledger) destroyAll() {
 	}
 }
 
+// revertTo records the restore of a backup that began when the sorted keys were acknowledged. It may have undone all
+// other writes so far, which is no loss.
+func (l *ledger) revertTo(keys []string) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	for key, w := range l.writes {
+		_, isKept := slices.BinarySearch(keys, key)
+		w.reverted = !isKept
+	}
+}
+
 // verdict lists the sorted keys that reads have missed.
 type verdict struct {
 	// destroyed were lost although a node had them.
@@ -176,9 +189,10 @@ func (l *ledger) audit(losses func(key string) uint64) (v verdict) {
 		w := l.writes[key]
 		switch {
 		case !w.missed:
-			w.excused = false
+			w.excused, w.reverted = false, false
 			w.lossesBefore = losses(key)
 			continue
+		case w.reverted:
 		case !w.excused:
 			v.destroyed = append(v.destroyed, key)
 		case losses(key) <= w.lossesBefore:

@@ -125,16 +125,6 @@ func (l *load) nextEntry() (entry, bool) {
 	return l.entries[int(l.lastTurn.Add(1))%len(l.entries)], true
 }
 
-// entryAt is nextEntry for a caller that counts its own turns.
-func (l *load) entryAt(turn int) (entry, bool) {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	if len(l.entries) == 0 {
-		return entry{}, false
-	}
-	return l.entries[turn%len(l.entries)], true
-}
-
 // oldestEntry returns the process that has taken calls for longest. Unlike nextEntry, it uses up no turn.
 func (l *load) oldestEntry() (entry, bool) {
 	l.mu.Lock()

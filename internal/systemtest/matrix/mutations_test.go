@@ -63,16 +63,13 @@ var mutations = []mutation{
 	},
 	{
 		defect: "the archiver misses a loss of writes that it has not read yet",
-		edits:  []edit{{"replica/internal/backup/changes.go", "p.LossIndex > known.Version", "false"}},
+		edits:  []edit{{"replica/internal/backup/changes.go", "p.LossIndex > known.Version", "p == nil"}},
 		cell:   "tables/promote/3-nodes", symptom: "the archiver has learned of the loss",
 	},
 	{
 		defect: "the archiver misses a restore",
-		edits: []edit{{ // It must return, because a restore also leaves the record of a drop.
-			"replica/internal/backup/changes.go",
-			`fmt.Sprintf("a restore has replaced %s %q", table.Options.Kind(), table.Name)`, `""`,
-		}},
-		cell: "memory-machines/restore-machine/3-nodes", symptom: "the archiver has a silent gap",
+		edits:  []edit{{"internal/backup/archive/fault.go", " && old.RestoredAt == table.RestoredAt", ""}},
+		cell:   "memory-machines/restore-machine/3-nodes", symptom: "the archiver has a silent gap",
 	},
 	{
 		defect: "only the primary's log serves the archiver",

@@ -1,19 +1,17 @@
 package matrix
 
 import (
-	"encoding/json"
 	"errors"
 	"fmt"
-	"net/http"
 	"regexp"
 	"slices"
 	"strings"
 	"time"
 
 	"github.com/skshohagmiah/clusterkit"
+	"github.com/skshohagmiah/clusterkit/internal/backup"
 	"github.com/skshohagmiah/clusterkit/replica"
 	"github.com/skshohagmiah/clusterkit/replica/lock"
-	"github.com/skshohagmiah/clusterkit/replica/tablebackup"
 	"github.com/skshohagmiah/clusterkit/topology"
 )
 
@@ -34,9 +32,10 @@ var operations = []event{
 	{name: "replication-factor", shortSize: 3, play: changeReplicationFactor},
 	{name: "alter", shortSize: 2, needs: []requirement{tables}, play: alter},
 	{name: "drop", shortSize: 3, needs: []requirement{tablesOrMachines}, play: drop},
-	// Only the CLI can restore package store, so cmd/clusterkit/restore_store_test.go plays that, with its faults.
 	{name: "restore", shortSize: 3, needs: []requirement{tables}, play: restore},
 	{name: "restore-machine", shortSize: 3, needs: []requirement{machines}, play: restoreMachine},
+	// cmd/clusterkit/restore_store_test.go adds faults to this one.
+	{name: "restore-store", shortSize: 3, needs: []requirement{packageStore}, play: restoreStore},
 }
 
 var threeReplicas = nodes(3, 3, "there are no three replicas, or Shutdown copies them to the other nodes")
@@ -341,7 +340,7 @@ func restore(w *world) {
 	for i := range count {
 		w.must("write", holder.archive.Set(ctx, fmt.Sprint("row-", i), "value"))
 	}
-	backup := w.backUp()
+	restore := w.restorePoint()
 	deleted, err := holder.archive.DeletePrefix(ctx, "row-")
 	w.must("empty the table", err)
 	w.expect(deleted == count, "all rows are deleted")
@@ -352,7 +351,9 @@ func restore(w *world) {
 		held = append(held, h)
 	}
 
-	w.operate("restore --table archive", func() error { return w.restoreTable(backup, "archive") })
+	w.operate("restore --table archive", func() error {
+		return restore(backup.RestoreOptions{Tables: []string{"archive"}})
+	})
 
 	for i, h := range held {
 		if _, err := rival.locks.TryLock(ctx, fmt.Sprint("lock-", i)); !errors.Is(err, lock.ErrLocked) {
@@ -377,10 +378,12 @@ func restoreMachine(w *world) {
 		return keys
 	}
 	earlier := write()
-	backup := w.backUp()
+	restore := w.restorePoint()
 	later := write()
 
-	w.operate("restore --table archive --overwrite", func() error { return w.restoreTable(backup, "archive") })
+	w.operate("restore --table archive --overwrite", func() error {
+		return restore(backup.RestoreOptions{Tables: []string{"archive"}, Overwrite: true})
+	})
 
 	w.expectService()
 	endOutage := w.outage("the power fails")
@@ -394,49 +397,25 @@ func restoreMachine(w *world) {
 	}
 }
 
-// backUp exports the tables over HTTP, like "clusterkit backup".
-func (w *world) backUp() (chunks []*tablebackup.Chunk) {
-	node := w.anyNode()
-	for cursor := ""; ; {
-		var response struct {
-			Data json.RawMessage
-			Next string
-		}
-		w.must("export", w.request(node, http.MethodPost, "/backup/export", map[string]any{"from": cursor}, &response))
-		chunk, err := tablebackup.Parse(response.Data)
-		w.must("parse a chunk", err)
-		chunks = append(chunks, chunk)
-		if cursor = response.Next; cursor == "" {
-			return chunks
-		}
+// restoreStore takes the store under load back to a backup. It must lose the later writes, and keep all others.
+func restoreStore(w *world) {
+	earlier := w.ledger.keys()
+	restore := w.restorePoint()
+	var later []string
+	for range 12 {
+		later = append(later, w.load.newKey())
+		w.must("write", w.load.call(w.load.entryOf(w.anyNode()), later[len(later)-1]))
 	}
-}
 
-// restoreTable sends the requests of "clusterkit restore --table".
-func (w *world) restoreTable(backup []*tablebackup.Chunk, name string) error {
-	w.isHistoryBroken = true
-	summary := tablebackup.NewSummary()
-	for _, chunk := range backup {
-		w.must("read the backup", summary.Add(chunk))
-	}
-	plan, err := summary.Plan(tablebackup.Options{
-		BackupID: w.now().String(), Tables: []string{name}, Overwrite: w.feature.hasMachines,
-	})
-	w.must("plan the restore", err)
-	requests := []*tablebackup.Chunk{plan.Begin()}
-	for _, chunk := range backup {
-		request, keys, err := plan.Convert(chunk)
-		w.must("convert a chunk", err)
-		if keys > 0 {
-			requests = append(requests, request)
+	endOutage := w.outage("the store refuses all calls during its restore")
+	w.operate("restore --overwrite", func() error { return restore(backup.RestoreOptions{Overwrite: true}) })
+	w.ledger.revertTo(earlier)
+	endOutage()
+
+	for _, key := range later {
+		for _, i := range w.cluster.Running() {
+			value, found := w.recordStore(i).get(key)
+			w.expect(!found, "the restore has removed %s from %s, which has %q", key, nodeID(i), value)
 		}
 	}
-	node := w.anyNode()
-	for _, request := range append(requests, plan.Publish()) {
-		body := map[string]any{"store": "replica", "data": request}
-		if err := w.request(node, http.MethodPost, "/backup", body, new(any)); err != nil {
-			return err
-		}
-	}
-	return nil
 }

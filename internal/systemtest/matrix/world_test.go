@@ -83,6 +83,8 @@ type world struct {
 	lateSaves lateSaves
 	// isPlanned is that of the current event.
 	isPlanned bool
+	// archiver is that of the current event. It is nil unless the feature has one.
+	archiver *archiver
 	// isHistoryBroken means that the current event has had a split, a drop or a restore, which no log describes.
 	isHistoryBroken bool
 	// holders has the jobs and the locks.
@@ -156,7 +158,7 @@ func (w *world) play(e event) {
 	if e.isPlanned {
 		w.trimLogs()
 	}
-	checkArchiver := w.startArchiver()
+	w.archiver = w.startArchiver()
 	w.log.take()
 	w.isPlanned = e.isPlanned
 	w.unsound = make(map[int]bool)
@@ -173,7 +175,7 @@ func (w *world) play(e event) {
 		w.expectNoFailedCall()
 		w.expectNoSuspension()
 	}
-	checkArchiver()
+	w.archiver.stopAndCheck()
 	w.feature.check(w)
 	w.expectOneTopology()
 	if running := w.cluster.Running(); len(running) != w.size {
@@ -261,19 +263,14 @@ func (w *world) replicaCount(node int) (count int) {
 
 // request calls the HTTP API of a node with a JSON body, and decodes the response into result.
 func (w *world) request(node int, method, path string, body, result any) error {
-	return requestOf(w.within(operationLimit), w.cluster.Node(node), method, path, body, result)
-}
-
-// requestOf is like world.request, but any goroutine may call it.
-func requestOf(ctx context.Context, node *clusterkit.ClusterKit, method, path string, body, result any) error {
 	var encoded bytes.Buffer
 	if body != nil {
 		panicOn(json.NewEncoder(&encoded).Encode(body))
 	}
-	request := httptest.NewRequestWithContext(ctx, method, "http://localhost"+path, &encoded)
+	request := httptest.NewRequestWithContext(w.within(operationLimit), method, "http://localhost"+path, &encoded)
 	request.Header.Set("Content-Type", "application/json")
 	recorder := httptest.NewRecorder()
-	node.Handler().ServeHTTP(recorder, request)
+	w.cluster.Node(node).Handler().ServeHTTP(recorder, request)
 	if recorder.Code != http.StatusOK {
 		return fmt.Errorf("%s %s: status %d: %s", method, path, recorder.Code, recorder.Body)
 	}
