@@ -14,6 +14,7 @@ import (
 	"github.com/skshohagmiah/clusterkit"
 	"github.com/skshohagmiah/clusterkit/clustertest"
 	"github.com/skshohagmiah/clusterkit/internal/testutil/bubble"
+	"github.com/skshohagmiah/clusterkit/internal/testutil/memdb"
 	"github.com/skshohagmiah/clusterkit/ring"
 	"github.com/skshohagmiah/clusterkit/store"
 )
@@ -42,9 +43,6 @@ func runUnformed(t *testing.T, formation clustertest.Option, test func(t *testin
 	t.Parallel()
 	bubble.Test(t, func(t *testing.T) {
 		l := &lab{t: t, values: make(map[string]string)}
-		for i := range l.databases {
-			l.databases[i].restore(contents{})
-		}
 		l.Cluster = clustertest.NewCluster(t, 0, func(node *clusterkit.ClusterKit) *store.Store {
 			replicated, err := store.New(node, &l.databases[indexOf(node.GetMyNodeID())], store.Options{})
 			if err != nil {
@@ -64,7 +62,7 @@ func (l *lab) giveRows(node int) {
 	}
 	for i := range 40 {
 		key := fmt.Sprint("row-", i)
-		l.databases[node].store([]store.Change{{Partition: locator.Locate(key), Key: key, Data: []byte("value")}})
+		l.databases[node].Store([]store.Change{{Partition: locator.Locate(key), Key: key, Data: []byte("value")}})
 		l.values[key] = "value"
 	}
 }
@@ -72,15 +70,15 @@ func (l *lab) giveRows(node int) {
 // wantRefusal starts nodes. Within a minute, one must stop with ErrRefused and a text, and no database may change.
 func (l *lab) wantRefusal(text string, nodes ...int) {
 	l.t.Helper()
-	before := make(map[int]contents)
+	before := make(map[int]memdb.Contents)
 	for _, i := range nodes {
-		before[i] = l.databases[i].dump()
+		before[i] = l.databases[i].Dump()
 	}
 	err := l.Start(nodes...)
 	time.Sleep(time.Minute)
 	for _, i := range nodes {
-		if !reflect.DeepEqual(l.databases[i].dump(), before[i]) {
-			l.t.Errorf("the database of node-%d has changed from %v to %v", i, before[i], l.databases[i].dump())
+		if !reflect.DeepEqual(l.databases[i].Dump(), before[i]) {
+			l.t.Errorf("the database of node-%d has changed from %v to %v", i, before[i], l.databases[i].Dump())
 		}
 		if l.isReady(i) {
 			l.t.Errorf("node-%d is ready", i)
@@ -145,7 +143,7 @@ func TestAdmit_NoClusterFormsWithoutTheDataOfAnInitialMember(t *testing.T) {
 					runUnformed(t, formation, func(t *testing.T, l *lab) {
 						l.giveRows(owner)
 						if hasBookmark {
-							l.databases[owner].bookmark = "ID.7.0123456789abcdef"
+							_ = l.databases[owner].SwapBookmark(t.Context(), "", "ID.7.0123456789abcdef")
 						}
 						l.wantRefusal("to import", 0, 1, 2)
 					})
@@ -170,7 +168,7 @@ func TestAdmit_NewClusterWaitsForALateOrSlowMember(t *testing.T) {
 	t.Run("slow", func(t *testing.T) {
 		runUnformed(t, byList, func(t *testing.T, l *lab) {
 			l.giveRows(1)
-			l.databases[1].setInterceptor(func(ctx context.Context, method string, _ int, _ []store.Change) error {
+			l.databases[1].Intercept(func(ctx context.Context, method string, _ int, _ []store.Change) error {
 				if method == "Save" {
 					return pause(ctx, 20*time.Second)
 				}
@@ -194,8 +192,8 @@ func TestAdmit_BackendMayRefuseToSaveWithoutABookmark(t *testing.T) {
 			runUnformed(t, byList, func(t *testing.T, l *lab) {
 				for i := range l.databases {
 					d := &l.databases[i]
-					d.setInterceptor(func(_ context.Context, method string, _ int, _ []store.Change) error {
-						if !strings.HasSuffix(method, "Bookmark") && d.dump().bookmark == "" {
+					d.Intercept(func(_ context.Context, method string, _ int, _ []store.Change) error {
+						if !strings.HasSuffix(method, "Bookmark") && d.Dump().Bookmark == "" {
 							return errBroken
 						}
 						return nil
@@ -206,11 +204,11 @@ func TestAdmit_BackendMayRefuseToSaveWithoutABookmark(t *testing.T) {
 					return
 				}
 				l.giveRows(1)
-				rows := l.databases[1].dump().rows
+				rows := l.databases[1].Dump().Rows
 				if err := l.Start(0, 1, 2); !errors.Is(err, clusterkit.ErrRefused) {
 					t.Errorf("got %v, want ErrRefused", err)
 				}
-				if got := l.databases[1].dump().rows; !reflect.DeepEqual(got, rows) {
+				if got := l.databases[1].Dump().Rows; !reflect.DeepEqual(got, rows) {
 					t.Errorf("the rows have changed to %v", got)
 				}
 			})
@@ -234,9 +232,10 @@ func TestAdmit_JoiningNodeKeepsRowsThatItsClusterHasNotWritten(t *testing.T) {
 		t.Run(text, func(t *testing.T) {
 			run(t, setup{}, func(t *testing.T, l *lab) {
 				l.fill("key")
-				l.databases[3].restore(contents{rows: map[int]map[string]string{5: {"a": "b"}}, bookmark: bookmark})
+				rows := map[int]map[string]string{5: {"a": "b"}}
+				l.databases[3].Replace(memdb.Contents{Rows: rows, Bookmark: bookmark})
 				l.wantRefusal(text, 3)
-				l.databases[3].restore(contents{})
+				l.databases[3].Replace(memdb.Contents{})
 				l.start(3)
 			})
 		})
@@ -244,31 +243,31 @@ func TestAdmit_JoiningNodeKeepsRowsThatItsClusterHasNotWritten(t *testing.T) {
 }
 
 func TestAdmit_MemberLeavesTheDatabaseOfAnotherClusterAlone(t *testing.T) {
-	foreign := contents{rows: map[int]map[string]string{0: {"a": "b"}}, bookmark: "ID.7.0123456789abcdef"}
+	foreign := memdb.Contents{Rows: map[int]map[string]string{0: {"a": "b"}}, Bookmark: "ID.7.0123456789abcdef"}
 	t.Run("at its start", func(t *testing.T) {
 		run(t, setup{}, func(t *testing.T, l *lab) {
 			l.fill("key")
 			l.Kill(1)
-			own := l.databases[1].dump()
-			l.databases[1].restore(foreign)
+			own := l.databases[1].Dump()
+			l.databases[1].Replace(foreign)
 			l.wantRefusal("bookmark of a cluster", 1)
-			l.databases[1].restore(own)
+			l.databases[1].Replace(own)
 			l.start(1)
 		})
 	})
 	t.Run("while it runs", func(t *testing.T) {
 		run(t, setup{}, func(t *testing.T, l *lab) {
 			l.fill("key")
-			own := l.databases[1].dump()
-			l.databases[1].restore(foreign)
+			own := l.databases[1].Dump()
+			l.databases[1].Replace(foreign)
 			time.Sleep(time.Minute)
 			if err := l.Node(1).Stop(); !errors.Is(err, clusterkit.ErrRefused) {
 				t.Errorf("the node has stopped with %v, want ErrRefused", err)
 			}
-			if got := l.databases[1].dump(); !reflect.DeepEqual(got, foreign) {
+			if got := l.databases[1].Dump(); !reflect.DeepEqual(got, foreign) {
 				t.Errorf("the database has changed to %v", got)
 			}
-			l.databases[1].restore(own)
+			l.databases[1].Replace(own)
 			l.start(1)
 		})
 	})
@@ -279,9 +278,6 @@ func TestAdmit_DurableStoreNeedsABookmarkAndKeepsItsRowsWhenItAddsOne(t *testing
 	t.Parallel()
 	bubble.Test(t, func(t *testing.T) {
 		l := &lab{t: t, values: make(map[string]string)}
-		for i := range l.databases {
-			l.databases[i].restore(contents{})
-		}
 		var build struct {
 			sync.Mutex
 			hasBookmark bool

@@ -4,6 +4,8 @@ import (
 	"fmt"
 	"testing"
 	"time"
+
+	"github.com/skshohagmiah/clusterkit/internal/testutil/memdb"
 )
 
 func TestInDataDir_OldVolumeLoses(t *testing.T) {
@@ -35,7 +37,7 @@ func TestInDataDir_NodeCopiesAfterItsDataAloneIsDeleted(t *testing.T) {
 	run(t, setup{onlyFourMethods: true}, func(t *testing.T, l *lab) {
 		l.fill("key")
 		l.stop(1)
-		l.databases[1].restore(contents{})
+		l.databases[1].Replace(memdb.Contents{})
 		l.start(1)
 	})
 }

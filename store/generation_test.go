@@ -7,6 +7,7 @@ import (
 
 	"github.com/skshohagmiah/clusterkit"
 	"github.com/skshohagmiah/clusterkit/internal/attach"
+	"github.com/skshohagmiah/clusterkit/internal/testutil/memdb"
 )
 
 // The cluster knows of a loss that came after the snapshot. The node finds that its volume is old during a start that
@@ -21,7 +22,7 @@ func TestOldVolume_IsALossEvenIfItsNodeHasReportedALaterOne(t *testing.T) {
 			l.start(1)
 			l.awaitHealth()
 		}
-		l.databases[1].restore(contents{})
+		l.databases[1].Replace(memdb.Contents{})
 		l.await("the node reports its empty database", time.Minute, func() bool { return generation() != 0 })
 		l.awaitHealth()
 		l.fill("after")
@@ -29,7 +30,7 @@ func TestOldVolume_IsALossEvenIfItsNodeHasReportedALaterOne(t *testing.T) {
 
 		l.stop(1)
 		restore()
-		l.databases[1].restore(contents{}) // The first start notices that, with or without a witness.
+		l.databases[1].Replace(memdb.Contents{}) // The first start notices that, with or without a witness.
 		for attempts := 1; errors.Is(l.Start(1), clusterkit.ErrRefused); attempts++ {
 			if attempts == 10 {
 				t.Fatal("the cluster keeps refusing the node")

@@ -6,7 +6,6 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
-	"io"
 	"maps"
 	"net/http"
 	"net/http/httptest"
@@ -15,164 +14,21 @@ import (
 	"slices"
 	"strings"
 	"sync"
-	"sync/atomic"
 	"testing"
 	"time"
 
 	"github.com/skshohagmiah/clusterkit"
 	"github.com/skshohagmiah/clusterkit/clustertest"
 	"github.com/skshohagmiah/clusterkit/internal/testutil/bubble"
+	"github.com/skshohagmiah/clusterkit/internal/testutil/memdb"
 	"github.com/skshohagmiah/clusterkit/store"
 	"github.com/skshohagmiah/clusterkit/topology"
 )
 
 var errBroken = errors.New("the database is broken")
 
-// contents is what a database holds. An empty value deletes its key.
-type contents struct {
-	rows     map[int]map[string]string
-	bookmark string
-}
-
-func (c contents) clone() contents {
-	clone := contents{rows: make(map[int]map[string]string), bookmark: c.bookmark}
-	for partition, rows := range c.rows {
-		clone.rows[partition] = maps.Clone(rows)
-	}
-	return clone
-}
-
-// interceptor runs before a method, and can make it fail, panic or wait. Only Apply has changes.
-type interceptor func(ctx context.Context, method string, partition int, changes []store.Change) error
-
-// database outlives the processes of its node.
-type database struct {
-	intercept atomic.Pointer[interceptor]
-	loads     atomic.Int64
-
-	mu sync.Mutex
-	contents
-}
-
-func (d *database) before(ctx context.Context, method string, partition int, changes []store.Change) error {
-	if intercept := d.intercept.Load(); intercept != nil {
-		return (*intercept)(ctx, method, partition, changes)
-	}
-	return nil
-}
-
-func (d *database) setInterceptor(f interceptor) { d.intercept.Store(&f) }
-func (d *database) repair()                      { d.intercept.Store(nil) }
-
-func (d *database) dump() contents {
-	d.mu.Lock()
-	defer d.mu.Unlock()
-	return d.clone()
-}
-
-func (d *database) restore(c contents) {
-	d.mu.Lock()
-	defer d.mu.Unlock()
-	d.contents = c.clone()
-}
-
-func (d *database) get(partition int, key string) string {
-	d.mu.Lock()
-	defer d.mu.Unlock()
-	return d.rows[partition][key]
-}
-
-func (d *database) Apply(ctx context.Context, changes []store.Change) error {
-	if err := d.before(ctx, "Apply", -1, changes); err != nil {
-		return err
-	}
-	d.store(changes)
-	return nil
-}
-
-func (d *database) store(changes []store.Change) {
-	d.mu.Lock()
-	defer d.mu.Unlock()
-	for _, c := range changes {
-		d.setLocked(c.Partition, c.Key, string(c.Data))
-	}
-}
-
-func (d *database) setLocked(partition int, key, value string) {
-	if d.rows[partition] == nil {
-		d.rows[partition] = make(map[string]string)
-	}
-	if d.rows[partition][key] = value; value == "" {
-		delete(d.rows[partition], key)
-	}
-}
-
-func (d *database) Save(ctx context.Context, partition int, to io.Writer) error {
-	if err := json.NewEncoder(to).Encode(d.dump().rows[partition]); err != nil {
-		return err
-	}
-	return d.before(ctx, "Save", partition, nil) // The changes of a pause here are not in the copy.
-}
-
-// Load is as careless as the contract allows.
-func (d *database) Load(ctx context.Context, partition int, from io.Reader) error {
-	if err := d.before(ctx, "Load", partition, nil); err != nil {
-		return err
-	}
-	d.loads.Add(1)
-	var rows map[string]string
-	_ = json.NewDecoder(from).Decode(&rows)
-	d.mu.Lock()
-	defer d.mu.Unlock()
-	d.rows[partition] = rows
-	return nil
-}
-
-func (d *database) Drop(ctx context.Context, partition int) error {
-	if err := d.before(ctx, "Drop", partition, nil); err != nil {
-		return err
-	}
-	d.mu.Lock()
-	defer d.mu.Unlock()
-	delete(d.rows, partition)
-	return nil
-}
-
-func (d *database) Split(ctx context.Context, s clusterkit.Split) error {
-	if err := d.before(ctx, "Split", s.From, nil); err != nil {
-		return err
-	}
-	d.mu.Lock()
-	defer d.mu.Unlock()
-	for key, value := range d.rows[s.From] {
-		if s.Moves(key) {
-			d.setLocked(s.Into, key, value)
-			delete(d.rows[s.From], key)
-		}
-	}
-	return nil
-}
-
-func (d *database) Bookmark(ctx context.Context) (string, error) {
-	if err := d.before(ctx, "Bookmark", -1, nil); err != nil {
-		return "", err
-	}
-	d.mu.Lock()
-	defer d.mu.Unlock()
-	return d.bookmark, nil
-}
-
-func (d *database) SwapBookmark(ctx context.Context, old, next string) error {
-	if err := d.before(ctx, "SwapBookmark", -1, nil); err != nil {
-		return err
-	}
-	d.mu.Lock()
-	defer d.mu.Unlock()
-	if d.bookmark == old {
-		d.bookmark = next
-	}
-	return nil
-}
+// database has the faults that these tests share as its methods.
+type database struct{ memdb.DB }
 
 // setup says how a lab differs from three durable nodes with all optional methods.
 type setup struct {
@@ -199,9 +55,6 @@ func run(t *testing.T, s setup, test func(t *testing.T, l *lab)) {
 	t.Parallel()
 	bubble.Test(t, func(t *testing.T) {
 		l := &lab{t: t, values: make(map[string]string)}
-		for i := range l.databases {
-			l.databases[i].restore(contents{})
-		}
 		options := []clustertest.Option{func(_ int, o *clusterkit.Options) {
 			o.Config.PartitionCount = cmp.Or(s.partitions, o.Config.PartitionCount)
 		}}
@@ -226,7 +79,7 @@ func run(t *testing.T, s setup, test func(t *testing.T, l *lab)) {
 		}, options...)
 		time.Sleep(time.Minute + time.Second) // A new cluster takes shortcuts.
 		for i := range l.databases {
-			l.databases[i].loads.Store(0)
+			l.databases[i].Loads.Store(0)
 		}
 		test(t, l)
 		l.awaitHealth()
@@ -387,7 +240,7 @@ func (l *lab) isSettled() bool {
 // differs reports whether an in-sync replica has other rows than its primary.
 func (l *lab) differs() bool {
 	rowsOf := func(nodeID string, partition int) map[string]string {
-		return l.databases[indexOf(nodeID)].dump().rows[partition]
+		return l.databases[indexOf(nodeID)].Dump().Rows[partition]
 	}
 	return slices.ContainsFunc(l.latest().Partitions, func(p *clusterkit.Partition) bool {
 		return p.Primary != "" && slices.ContainsFunc(p.Replicas, func(r topology.Replica) bool {
@@ -474,7 +327,7 @@ func (l *lab) restartInTurn() {
 
 func (l *lab) loads() (total int64) {
 	for i := range l.databases {
-		total += l.databases[i].loads.Load()
+		total += l.databases[i].Loads.Load()
 	}
 	return total
 }
@@ -486,13 +339,13 @@ func (l *lab) checkReplicas() {
 	for key, want := range l.values {
 		p := partitions[l.partitionOf(key)]
 		for _, r := range p.Replicas {
-			if got := l.databases[indexOf(r.Node)].get(p.Index, key); got != want {
+			if got := l.databases[indexOf(r.Node)].Get(p.Index, key); got != want {
 				l.t.Fatalf("%s has %.20q for %s in %s, want %.20q", r.Node, got, key, p.ID, want)
 			}
 		}
 	}
 	for _, i := range l.Running() {
-		for partition, rows := range l.databases[i].dump().rows {
+		for partition, rows := range l.databases[i].Dump().Rows {
 			for key := range rows {
 				if l.partitionOf(key) != partition {
 					l.t.Fatalf("node-%d has %s in partition-%d, to which it does not belong", i, key, partition)

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/skshohagmiah/clusterkit"
+	"github.com/skshohagmiah/clusterkit/internal/testutil/memdb"
 	"github.com/skshohagmiah/clusterkit/raftstore/recovery"
 	"github.com/skshohagmiah/clusterkit/topology"
 )
@@ -19,12 +20,12 @@ import (
 func (l *lab) snapshotVolume(node int) (restore func()) {
 	l.t.Helper()
 	time.Sleep(time.Second) // The node finishes its record.
-	dump, volume := l.databases[node].dump(), l.t.TempDir()
+	dump, volume := l.databases[node].Dump(), l.t.TempDir()
 	if err := os.CopyFS(volume, os.DirFS(l.DataDir(node))); err != nil {
 		l.t.Fatal(err)
 	}
 	return func() {
-		l.databases[node].restore(dump)
+		l.databases[node].Replace(dump)
 		if err := errors.Join(os.RemoveAll(l.DataDir(node)), os.CopyFS(l.DataDir(node), os.DirFS(volume))); err != nil {
 			l.t.Fatal(err)
 		}
@@ -148,7 +149,7 @@ func TestOldVolume_WaitsAmongNodesThatNeverHadThePartition(t *testing.T) {
 			l.start(holders[0])
 		},
 		"with a witness that has lost its DataDir": func(l *lab, holders []int) {
-			l.databases[holders[2]].restore(contents{})
+			l.databases[holders[2]].Replace(memdb.Contents{})
 			if err := os.RemoveAll(l.DataDir(holders[2])); err != nil {
 				l.t.Fatal(err)
 			}
@@ -204,7 +205,7 @@ func TestInquiry_EndsWithAWitnessOrAnOperator(t *testing.T) {
 	for name, end := range map[string]ending{
 		"a witness returns": func(l *lab, _ clusterkit.Admin, holders []int) error { return l.Start(holders[1]) },
 		"a witness returns with an empty database": func(l *lab, _ clusterkit.Admin, holders []int) error {
-			l.databases[holders[1]].restore(contents{})
+			l.databases[holders[1]].Replace(memdb.Contents{})
 			return l.Start(holders[1])
 		},
 		"promote": func(l *lab, admin clusterkit.Admin, holders []int) error {
@@ -270,7 +271,7 @@ func TestInquiry_WaitsForEachPartitionSeparately(t *testing.T) {
 		l.fill("key")
 		holders, others := l.holdersOf(0)
 		before := l.latest()
-		id, _, _ := strings.Cut(l.databases[holders[0]].dump().bookmark, ".")
+		id, _, _ := strings.Cut(l.databases[holders[0]].Dump().Bookmark, ".")
 		l.cutPower()
 		l.start(others[0], others[1], holders[0])
 		time.Sleep(10 * time.Second)
@@ -286,7 +287,7 @@ func TestInquiry_WaitsForEachPartitionSeparately(t *testing.T) {
 		l.start(holders[0]) // It has served since its last start, and must not take that for a rollback.
 		time.Sleep(10 * time.Second)
 		l.start(holders[1:]...)
-		if l.awaitHealth(); !strings.HasPrefix(l.databases[holders[0]].dump().bookmark, id) {
+		if l.awaitHealth(); !strings.HasPrefix(l.databases[holders[0]].Dump().Bookmark, id) {
 			t.Error("a sound volume was reported as lost")
 		}
 	})
@@ -351,7 +352,7 @@ func TestInquiry_NeedsNoWitnessAfterARecovery(t *testing.T) {
 			l.await("the node serves", 5*time.Second, func() bool { return l.serves(0, 0) })
 		}
 		for _, node := range []int{1, 2} {
-			l.databases[node].restore(contents{})
+			l.databases[node].Replace(memdb.Contents{})
 			if err := os.RemoveAll(l.DataDir(node)); err != nil {
 				t.Fatal(err)
 			}

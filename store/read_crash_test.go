@@ -37,7 +37,7 @@ func (l *lab) expectService(prefix string) {
 		}
 	})
 	for i := range l.databases {
-		l.databases[i].repair()
+		l.databases[i].Repair()
 	}
 }
 

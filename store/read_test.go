@@ -17,7 +17,7 @@ var errPaid = errors.New("already paid")
 
 // fillDisk makes Apply and Load fail.
 func (d *database) fillDisk() {
-	d.setInterceptor(func(_ context.Context, method string, _ int, _ []store.Change) error {
+	d.Intercept(func(_ context.Context, method string, _ int, _ []store.Change) error {
 		if method == "Apply" || method == "Load" {
 			return errBroken
 		}
@@ -27,7 +27,7 @@ func (d *database) fillDisk() {
 
 func (l *lab) readOn(node int, key string) (value string, err error) {
 	err = l.App(node).Read(l.t.Context(), key, func(partition int) error {
-		value = l.databases[node].get(partition, key)
+		value = l.databases[node].Get(partition, key)
 		return nil
 	})
 	return value, err
@@ -41,7 +41,7 @@ func (l *lab) mustRead(key, want string) {
 		l.t.Fatalf("%s: got %.20q and %v, want %.20q", key, got, err, want)
 	}
 	for i := range l.databases {
-		if got := l.databases[i].get(0, key); l.isInSync(0, i) && got != want {
+		if got := l.databases[i].Get(0, key); l.isInSync(0, i) && got != want {
 			l.t.Fatalf("%s: Read has returned %.20q, but the in-sync node-%d has %.20q", key, want, i, got)
 		}
 	}
@@ -57,7 +57,7 @@ func (l *lab) expectLastingRead(key string) {
 		return !errors.Is(err, clusterkit.ErrNotPrimary)
 	})
 	for i := range l.databases {
-		got := l.databases[i].get(index, key)
+		got := l.databases[i].Get(index, key)
 		if err != nil || (value == "paid" && l.isInSync(index, i) && got != value) {
 			l.t.Fatalf("Read returns %q and %v, and node-%d has %q", value, err, i, got)
 		}
@@ -82,7 +82,7 @@ func (l *lab) mustFailWrite(key, value string) {
 
 func (l *lab) awaitValue(node int, key, want string) {
 	l.t.Helper()
-	l.await("the database has the value", time.Second, func() bool { return l.databases[node].get(0, key) == want })
+	l.await("the database has the value", time.Second, func() bool { return l.databases[node].Get(0, key) == want })
 }
 
 // followers returns those of partition-0 in a cluster of three.
@@ -98,7 +98,7 @@ func (l *lab) breakDatabases(fault func(*database), nodes ...int) (repair func()
 	}
 	return func() {
 		for _, i := range nodes {
-			l.databases[i].repair()
+			l.databases[i].Repair()
 		}
 	}
 }
@@ -188,7 +188,7 @@ func TestRead_WaitsForAWriteThatBeginsDuringIt(t *testing.T) {
 			l.awaitValue(primary, key, "paid")
 			return errPaid
 		})
-		if got := l.databases[follower].get(0, key); !errors.Is(err, errPaid) || got != "paid" {
+		if got := l.databases[follower].Get(0, key); !errors.Is(err, errPaid) || got != "paid" {
 			t.Errorf("Read returns %v, and the follower has %q", err, got)
 		}
 	})
@@ -221,7 +221,7 @@ func TestUpdate_RefusesOnlyBecauseOfWhatAFailoverKeeps(t *testing.T) {
 		primary, follower := l.roles(0)
 		pay := func() error {
 			return l.App(primary).Update(t.Context(), key, func(_ context.Context, partition int) ([]byte, error) {
-				if l.databases[primary].get(partition, key) == "paid" {
+				if l.databases[primary].Get(partition, key) == "paid" {
 					return nil, errPaid
 				}
 				return []byte("paid"), nil
@@ -233,7 +233,7 @@ func TestUpdate_RefusesOnlyBecauseOfWhatAFailoverKeeps(t *testing.T) {
 			t.Errorf("during the fault: got %v, want only ErrUnavailable", err)
 		}
 		repair()
-		if err, got := pay(), l.databases[follower].get(0, key); !errors.Is(err, errPaid) || got != "paid" {
+		if err, got := pay(), l.databases[follower].Get(0, key); !errors.Is(err, errPaid) || got != "paid" {
 			t.Errorf("after the fault: got %v, and the follower has %q", err, got)
 		}
 	})
@@ -266,7 +266,7 @@ func TestRead_AfterAFailoverReplicatesWhatTheOtherFollowerLacks(t *testing.T) {
 		l.mustRead(other, "open")
 		l.mustRefuseRead(key)
 		for i := range followers {
-			l.databases[followers[i]].repair()
+			l.databases[followers[i]].Repair()
 		}
 		for _, key := range keys {
 			l.mustRead(key, "paid")
@@ -318,7 +318,7 @@ func TestRead_OfAFailedWriteSurvivesARestartOfAllNodes(t *testing.T) {
 		}
 		writers.Wait()
 		l.stop(0, 1, 2)
-		l.databases[2].repair()
+		l.databases[2].Repair()
 		l.start(0, 1, 2)
 		l.awaitHealth()
 		for _, key := range keys {

@@ -51,13 +51,13 @@ func TestRecord_OfVersion11KeepsItsPositionsThroughAnInterruptedStart(t *testing
 				l.writeAsVersion11(1)
 				l.fill("missed")
 				for range failedStarts {
-					l.databases[1].setInterceptor(func(context.Context, string, int, []store.Change) error {
+					l.databases[1].Intercept(func(context.Context, string, int, []store.Change) error {
 						return errBroken
 					})
 					if l.Start(1) == nil {
 						t.Fatal("the node has started without its database")
 					}
-					l.databases[1].repair()
+					l.databases[1].Repair()
 					if record, _ := os.ReadFile(l.recordPath(1)); !strings.HasPrefix(string(record), `{"Format":1,`) {
 						t.Errorf("the old build cannot read the record %s", record)
 					}

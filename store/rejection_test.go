@@ -32,7 +32,7 @@ func TestHealth_ExplainsWhyAFollowerRejectsData(t *testing.T) {
 				key := l.keyIn(0, "customer")
 				fail := func(ofApply, ofLoad error) {
 					errorOf := map[string]error{"Apply": ofApply, "Load": ofLoad}
-					l.databases[follower].setInterceptor(
+					l.databases[follower].Intercept(
 						func(_ context.Context, method string, partition int, changes []store.Change) error {
 							if hasPartition(0, partition, changes) {
 								return errorOf[method]
@@ -69,7 +69,7 @@ func TestHealth_ExplainsWhyAFollowerRejectsData(t *testing.T) {
 				expectProblem("Load", test.wantsMeaning)
 
 				// Once the replica has returned, another fault does not get the old explanation.
-				l.databases[follower].repair()
+				l.databases[follower].Repair()
 				l.awaitHealth()
 				l.await("no problem is left", time.Minute, func() bool {
 					return len(l.Node((follower+1)%3).Health().Problems) == 0
@@ -77,7 +77,7 @@ func TestHealth_ExplainsWhyAFollowerRejectsData(t *testing.T) {
 				fail(errDuplicate, errDuplicate)
 				l.mustWrite(key, "grace@example.com")
 				expectProblem("Load", false)
-				l.databases[follower].repair()
+				l.databases[follower].Repair()
 			})
 		})
 	}

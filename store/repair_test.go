@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"github.com/skshohagmiah/clusterkit"
+	"github.com/skshohagmiah/clusterkit/internal/testutil/memdb"
 	"github.com/skshohagmiah/clusterkit/store"
 )
 
@@ -21,7 +22,7 @@ const repairTime = 10 * time.Second
 
 // onMethod makes a database call f before each call of one method.
 func (d *database) onMethod(name string, f func(ctx context.Context, partition int, changes []store.Change) error) {
-	d.setInterceptor(func(ctx context.Context, method string, partition int, changes []store.Change) error {
+	d.Intercept(func(ctx context.Context, method string, partition int, changes []store.Change) error {
 		if method != name {
 			return nil
 		}
@@ -37,7 +38,7 @@ func (d *database) refuseChanges() {
 // loseResponses makes Apply fail after it has stored its changes.
 func (d *database) loseResponses() {
 	d.onMethod("Apply", func(_ context.Context, _ int, changes []store.Change) error {
-		d.store(changes)
+		d.Store(changes)
 		return errBroken
 	})
 }
@@ -53,7 +54,7 @@ func (l *lab) failWrite(fault func(*database), nodes ...int) (key string) {
 		l.t.Fatalf("got %v, want ErrUnknown", err)
 	}
 	for _, i := range nodes {
-		l.databases[i].repair()
+		l.databases[i].Repair()
 	}
 	if !l.differs() {
 		l.t.Fatal("the failed write has left the replicas equal")
@@ -121,8 +122,8 @@ func TestRepair_BeginsInManyDistantPartitionsTogether(t *testing.T) {
 			}
 		}
 		writers.Wait()
-		l.databases[1].repair()
-		l.databases[2].repair()
+		l.databases[1].Repair()
+		l.databases[2].Repair()
 		time.Sleep(repairTime / 2)
 		for index, version := range versions {
 			if l.latest().Partitions[index].Version == version {
@@ -172,7 +173,7 @@ func TestRepair_WaitsForTheEndOfTheFault(t *testing.T) {
 		followers := []int{(primary + 1) % 3, (primary + 2) % 3}
 		for _, i := range followers {
 			l.databases[i].refuseChanges()
-			defer l.databases[i].repair()
+			defer l.databases[i].Repair()
 		}
 		for range 3 {
 			_ = l.write(l.keyIn(0, "failed"), "value")
@@ -196,7 +197,7 @@ func TestRepair_UndoesAChangeThatTheNewPrimaryLacks(t *testing.T) {
 				}
 				// One follower stores the change, but its reply comes too late for the write.
 				l.databases[having].onMethod("Apply", func(ctx context.Context, _ int, _ []store.Change) error {
-					l.databases[having].repair()
+					l.databases[having].Repair()
 					return pause(ctx, 200*time.Millisecond)
 				})
 				l.databases[lacking].refuseChanges()
@@ -205,7 +206,7 @@ func TestRepair_UndoesAChangeThatTheNewPrimaryLacks(t *testing.T) {
 				time.Sleep(100 * time.Millisecond)
 				l.Kill(primary)
 				writer.Wait()
-				l.databases[lacking].repair()
+				l.databases[lacking].Repair()
 				time.Sleep(repairTime)
 				if !l.differs() {
 					t.Fatal("the survivors are equal")
@@ -301,7 +302,7 @@ func TestRepeat_GivesUpForACopy(t *testing.T) {
 			for n := range 6 { // They exceed 16 MiB.
 				_ = l.App(primary).Write(l.t.Context(), l.keyIn(0, fmt.Sprint(n, "-")), value)
 			}
-			l.databases[primary].repair()
+			l.databases[primary].Repair()
 		},
 		"the repeat is rejected": func(l *lab, primary int) {
 			l.failWrite((*database).loseResponses, primary)
@@ -339,7 +340,7 @@ func TestCopy_WithAnUnnumberedChangeIsNotTakenForEqual(t *testing.T) {
 				l.fill("during")
 				d := &l.databases[primary]
 				d.onMethod("Apply", func(ctx context.Context, _ int, changes []store.Change) error {
-					d.store(changes)
+					d.Store(changes)
 					return afterStoring(ctx)
 				})
 				var writer sync.WaitGroup
@@ -349,7 +350,7 @@ func TestCopy_WithAnUnnumberedChangeIsNotTakenForEqual(t *testing.T) {
 				l.start(learner)
 				l.await("it has copied", time.Minute, func() bool { return l.isInSync(0, learner) })
 				l.Kill(primary)
-				d.repair()
+				d.Repair()
 				l.start(primary)
 			})
 		})
@@ -364,7 +365,7 @@ func TestCrash_DuringLoadLeavesNoPosition(t *testing.T) {
 		d := &l.databases[follower]
 		var isLoading atomic.Bool
 		// The catch-up fails, so the follower copies, although the primary's history reaches its position.
-		d.setInterceptor(func(ctx context.Context, method string, partition int, changes []store.Change) error {
+		d.Intercept(func(ctx context.Context, method string, partition int, changes []store.Change) error {
 			switch {
 			case method == "Apply" && hasPartition(0, partition, changes):
 				return errBroken
@@ -380,7 +381,7 @@ func TestCrash_DuringLoadLeavesNoPosition(t *testing.T) {
 		l.mustWrite(l.keyIn(0, "missed"), "value")
 		l.await("Load has deleted the rows", time.Minute, isLoading.Load)
 		l.Kill(follower)
-		d.repair()
+		d.Repair()
 		l.start(follower)
 	})
 }
@@ -394,9 +395,9 @@ func TestCrash_APositionOfAFormerEpochIsNotUsed(t *testing.T) {
 		other := 3 - primary - follower
 		l.databases[other].refuseChanges()
 		d := &l.databases[follower]
-		d.setInterceptor(func(ctx context.Context, method string, _ int, changes []store.Change) error {
+		d.Intercept(func(ctx context.Context, method string, _ int, changes []store.Change) error {
 			if method == "Apply" {
-				d.store(changes)
+				d.Store(changes)
 				return pause(ctx, time.Hour)
 			}
 			return nil
@@ -407,8 +408,8 @@ func TestCrash_APositionOfAFormerEpochIsNotUsed(t *testing.T) {
 		time.Sleep(5 * time.Millisecond)
 		l.Kill(primary, follower)
 		writer.Wait()
-		d.repair()
-		l.databases[other].repair()
+		d.Repair()
+		l.databases[other].Repair()
 		l.start(primary, follower)
 	})
 }
@@ -448,7 +449,7 @@ func TestUpdate_ReplicatesNothingFromAnEmptiedDatabase(t *testing.T) {
 				l.mustWrite(key, "41")
 				primary, _ := l.roles(0)
 				err := l.App(primary).Update(t.Context(), key, func(context.Context, int) ([]byte, error) {
-					l.databases[primary].restore(contents{})
+					l.databases[primary].Replace(memdb.Contents{})
 					time.Sleep(test.delay)
 					return []byte("1"), test.refusal
 				})
@@ -467,14 +468,14 @@ func TestUpdate_OfTheManualIsSafeToRepeat(t *testing.T) {
 		primary, _ := l.roles(0)
 		d := &l.databases[primary]
 		read := func(_ context.Context, partition int, key string) (account, error) {
-			return decodeAccount(d.get(partition, key))
+			return decodeAccount(d.Get(partition, key))
 		}
 		b := bank{replicated: l.App(primary), read: read}
 		d.loseResponses()
 		if err := b.Deposit(t.Context(), key, "first", 30); !errors.Is(err, clusterkit.ErrUnknown) {
 			t.Fatalf("got %v, want ErrUnknown", err)
 		}
-		d.repair()
+		d.Repair()
 		if err := b.Deposit(t.Context(), key, "first", 30); err != nil || l.differs() {
 			t.Fatalf("the repeat returns %v, and differs is %v", err, l.differs())
 		}

@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"github.com/skshohagmiah/clusterkit"
+	"github.com/skshohagmiah/clusterkit/internal/testutil/memdb"
 	"github.com/skshohagmiah/clusterkit/store"
 )
 
@@ -62,11 +63,11 @@ func TestReturn_CatchesUpOrCopies(t *testing.T) {
 		"short cut":  {leave: func(l *lab) { l.Partition(1); time.Sleep(5 * time.Second) }, comeBack: (*lab).heal},
 		"crash":      {leave: crash, comeBack: start, copies: 2}, // It has led two partitions.
 		"crash, and a start before the database": {leave: crash, copies: 2, comeBack: func(l *lab) {
-			l.databases[1].setInterceptor(func(context.Context, string, int, []store.Change) error { return errBroken })
+			l.databases[1].Intercept(func(context.Context, string, int, []store.Change) error { return errBroken })
 			if l.Start(1) == nil {
 				l.t.Fatal("the node has started without its database")
 			}
-			l.databases[1].repair()
+			l.databases[1].Repair()
 			l.start(1)
 		}},
 		"crash between the bookmark and its record": {comeBack: start, copies: 2, leave: crashWithOlderRecord(1)},
@@ -80,7 +81,7 @@ func TestReturn_CatchesUpOrCopies(t *testing.T) {
 			l.databases[1].onMethod("SwapBookmark", func(context.Context, int, []store.Change) error {
 				return errBroken
 			})
-			defer l.databases[1].repair()
+			defer l.databases[1].Repair()
 			ctx, cancel := context.WithTimeout(l.t.Context(), time.Millisecond)
 			defer cancel()
 			_ = l.Node(1).ReportDataLoss(ctx) // It is in DataDir, although it cannot be committed.
@@ -99,11 +100,11 @@ func TestReturn_CatchesUpOrCopies(t *testing.T) {
 			reportsLoss(l.Node(1))
 		}},
 		"emptied while stopped": {leave: stop, copies: 6, comeBack: func(l *lab) {
-			l.databases[1].restore(contents{})
+			l.databases[1].Replace(memdb.Contents{})
 			l.start(1)
 		}},
 		"database of another node": {leave: stop, copies: 6, comeBack: func(l *lab) {
-			l.databases[1].restore(l.databases[2].dump())
+			l.databases[1].Replace(l.databases[2].Dump())
 			l.start(1)
 		}},
 		"positions of an earlier stop": {comeBack: start, copies: 6, leave: func(l *lab) {
@@ -142,9 +143,9 @@ func TestReturn_AChangeThatThePrimaryLacksIsUndone(t *testing.T) {
 		l.fill("before")
 		primary, _ := l.roles(0)
 		key := l.keyIn(0, "failed")
-		l.databases[primary].setInterceptor(func(ctx context.Context, method string, _ int, _ []store.Change) error {
+		l.databases[primary].Intercept(func(ctx context.Context, method string, _ int, _ []store.Change) error {
 			if method == "Apply" {
-				l.databases[primary].repair()
+				l.databases[primary].Repair()
 				l.Partition(primary)
 				return pause(ctx, 5*time.Second)
 			}
@@ -153,7 +154,7 @@ func TestReturn_AChangeThatThePrimaryLacksIsUndone(t *testing.T) {
 		if err := l.App(primary).Write(t.Context(), key, []byte("late")); !errors.Is(err, clusterkit.ErrUnknown) {
 			t.Errorf("got %v, want ErrUnknown", err)
 		}
-		l.await("the change is stored", time.Minute, func() bool { return l.databases[primary].get(0, key) == "late" })
+		l.await("the change is stored", time.Minute, func() bool { return l.databases[primary].Get(0, key) == "late" })
 		l.Heal()
 		l.values[key] = ""
 		if l.awaitHealth(); l.loads() != 1 {
@@ -168,11 +169,11 @@ func TestReturn_AChangeThatFailedOnThePrimaryIsUndone(t *testing.T) {
 		l.mustWrite(key, "old")
 		primary, _ := l.roles(0)
 		d := &l.databases[primary]
-		d.setInterceptor(func(ctx context.Context, method string, _ int, changes []store.Change) error {
+		d.Intercept(func(ctx context.Context, method string, _ int, changes []store.Change) error {
 			if method != "Apply" {
 				return nil
 			}
-			d.repair()
+			d.Repair()
 			return errors.Join(d.Apply(ctx, changes), errBroken) // The response to the commit is lost.
 		})
 		if err := l.App(primary).Write(t.Context(), key, []byte("new")); !errors.Is(err, clusterkit.ErrUnknown) {
@@ -207,11 +208,11 @@ func TestReturn_AnOldDumpNeverWins(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			run(t, setup{}, func(t *testing.T, l *lab) {
 				l.fill("before")
-				dump := l.databases[test.restored].dump()
+				dump := l.databases[test.restored].Dump()
 				l.fill("after")
 				time.Sleep(time.Second)
 				test.stopAll(l)
-				l.databases[test.restored].restore(dump)
+				l.databases[test.restored].Replace(dump)
 				l.start(test.restored, (test.restored+1)%3)
 				time.Sleep(10 * time.Second)
 				l.start((test.restored + 2) % 3)
@@ -242,7 +243,7 @@ func TestReturn_AnOldVolumeNeverWinsAgainstARunningNode(t *testing.T) {
 				}
 				l.fill("before")
 				time.Sleep(time.Second)
-				dump, volume := l.databases[1].dump(), t.TempDir()
+				dump, volume := l.databases[1].Dump(), t.TempDir()
 				if err := os.CopyFS(volume, os.DirFS(l.DataDir(1))); err != nil {
 					t.Fatal(err)
 				}
@@ -251,7 +252,7 @@ func TestReturn_AnOldVolumeNeverWinsAgainstARunningNode(t *testing.T) {
 				l.fill("last")
 				test.leave(l)
 				time.Sleep(20 * time.Second)
-				l.databases[1].restore(dump)
+				l.databases[1].Replace(dump)
 				err := errors.Join(os.RemoveAll(l.DataDir(1)), os.CopyFS(l.DataDir(1), os.DirFS(volume)))
 				if err != nil {
 					t.Fatal(err)
@@ -272,15 +273,15 @@ func TestReturn_WithoutDataDirDropsThePartitionsThatItNoLongerHolds(t *testing.T
 		if err := os.RemoveAll(l.DataDir(1)); err != nil {
 			t.Fatal(err)
 		}
-		kept := l.databases[1].dump()
+		kept := l.databases[1].Dump()
 		for partition := range 6 { // The node cannot get all of these back.
-			kept.rows[partition] = map[string]string{l.keyIn(partition, "key"): "value"}
+			kept.Rows[partition] = map[string]string{l.keyIn(partition, "key"): "value"}
 		}
-		l.databases[1].restore(kept)
+		l.databases[1].Replace(kept)
 		l.start(1)
 		time.Sleep(time.Minute)
 		l.awaitHealth()
-		for partition := range l.databases[1].dump().rows {
+		for partition := range l.databases[1].Dump().Rows {
 			if !l.isInSync(partition, 1) {
 				t.Errorf("the node has kept partition %d, which it does not hold", partition)
 			}
@@ -292,13 +293,13 @@ func TestBookmark_RevealsADatabaseThatIsReplacedWhileItsNodeRuns(t *testing.T) {
 	for _, isEmptied := range []bool{true, false} {
 		t.Run(fmt.Sprint("emptied=", isEmptied), func(t *testing.T) {
 			run(t, setup{}, func(t *testing.T, l *lab) {
-				var replacement contents
+				var replacement memdb.Contents
 				if l.fill("before"); !isEmptied {
-					replacement = l.databases[1].dump()
+					replacement = l.databases[1].Dump()
 				}
 				l.underLoad(4, 20*time.Millisecond, 0, func() {
 					time.Sleep(time.Second)
-					l.databases[1].restore(replacement)
+					l.databases[1].Replace(replacement)
 					l.await("it has copied", time.Minute, func() bool { return l.loads() >= 6 })
 				})
 			})
@@ -311,14 +312,14 @@ func TestBookmark_KeepsAnEmptiedPrimaryFromBeingCopied(t *testing.T) {
 		l.fill("key")
 		primary, learner := l.roles(0)
 		epoch := l.latest().Partitions[0].Epoch
-		l.databases[primary].setInterceptor(func(_ context.Context, method string, p int, _ []store.Change) error {
+		l.databases[primary].Intercept(func(_ context.Context, method string, p int, _ []store.Change) error {
 			if method == "Save" && p == 0 { // The output could be incomplete, and no probe has noticed yet.
-				l.databases[primary].repair()
-				l.databases[primary].restore(contents{})
+				l.databases[primary].Repair()
+				l.databases[primary].Replace(memdb.Contents{})
 			}
 			return nil
 		})
-		l.databases[learner].setInterceptor(func(_ context.Context, method string, p int, _ []store.Change) error {
+		l.databases[learner].Intercept(func(_ context.Context, method string, p int, _ []store.Change) error {
 			if method == "Load" && p == 0 && l.latest().Partitions[0].Epoch == epoch {
 				t.Error("the learner loads the output of the emptied database")
 			}
@@ -343,7 +344,7 @@ func TestBookmark_KeepsAPrimaryFromBeingCopiedUntilItsLossIsCommitted(t *testing
 		var hasFailed atomic.Int64
 		isDue, proceed := make(chan struct{}), make(chan struct{})
 		var once sync.Once
-		l.databases[learner].setInterceptor(func(_ context.Context, method string, index int, _ []store.Change) error {
+		l.databases[learner].Intercept(func(_ context.Context, method string, index int, _ []store.Change) error {
 			switch {
 			case method == "Apply":
 				hasFailed.Add(1)
@@ -361,11 +362,11 @@ func TestBookmark_KeepsAPrimaryFromBeingCopiedUntilItsLossIsCommitted(t *testing
 
 		// The primary notices its loss and chooses a new bookmark, but cannot tell the leader.
 		l.Cut(primary, leader)
-		l.databases[primary].restore(contents{})
+		l.databases[primary].Replace(memdb.Contents{})
 		_ = l.increment(t.Context(), primary, l.keyIn(p.Index, "counter"))
 		close(proceed)
 		time.Sleep(100 * time.Millisecond)
-		l.databases[learner].repair()
+		l.databases[learner].Repair()
 		l.Heal()
 	})
 }
@@ -377,7 +378,7 @@ func TestBookmark_ReportsADatabaseThatIsDown(t *testing.T) {
 				l.fill("before")
 				repaired, repair := context.WithCancel(t.Context())
 				defer repair()
-				l.databases[1].setInterceptor(func(context.Context, string, int, []store.Change) error {
+				l.databases[1].Intercept(func(context.Context, string, int, []store.Change) error {
 					return fault(repaired.Done())
 				})
 				limit := time.Second
@@ -390,7 +391,7 @@ func TestBookmark_ReportsADatabaseThatIsDown(t *testing.T) {
 				for partition := range 6 {
 					l.insist(l.keyIn(partition, "key"), "value", time.Second)
 				}
-				l.databases[1].repair()
+				l.databases[1].Repair()
 				repair()
 				if l.awaitHealth(); l.loads() > 0 {
 					t.Errorf("the node has copied %d partitions", l.loads())
@@ -410,9 +411,9 @@ func TestStart_FailsWithAClearError(t *testing.T) {
 				t.Errorf("got %v, want %q", err, want)
 			}
 		}
-		l.databases[1].setInterceptor(func(context.Context, string, int, []store.Change) error { return errBroken })
+		l.databases[1].Intercept(func(context.Context, string, int, []store.Change) error { return errBroken })
 		expect(errBroken.Error())
-		l.databases[1].repair()
+		l.databases[1].Repair()
 
 		path := l.recordPath(1)
 		record, _ := os.ReadFile(path)

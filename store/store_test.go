@@ -49,7 +49,7 @@ func TestWrite_ReturnsWhenAllReplicasHaveTheChange(t *testing.T) {
 	run(t, setup{}, func(t *testing.T, l *lab) {
 		key := l.keyIn(0, "key")
 		primary, follower := l.roles(0)
-		l.databases[follower].setInterceptor(func(ctx context.Context, method string, _ int, _ []store.Change) error {
+		l.databases[follower].Intercept(func(ctx context.Context, method string, _ int, _ []store.Change) error {
 			return pause(ctx, 50*time.Millisecond)
 		})
 		for _, value := range []string{"blue", "", strings.Repeat("v", store.MaxChangeBytes-len(key))} {
@@ -72,7 +72,7 @@ func TestWrite_SharesCallsOfApply(t *testing.T) {
 	run(t, setup{}, func(t *testing.T, l *lab) {
 		var calls atomic.Int64
 		for i := range 3 {
-			l.databases[i].setInterceptor(func(ctx context.Context, method string, _ int, _ []store.Change) error {
+			l.databases[i].Intercept(func(ctx context.Context, method string, _ int, _ []store.Change) error {
 				if method == "Apply" {
 					calls.Add(1)
 				}
@@ -93,7 +93,7 @@ func TestWrite_KeepsItsBatchesOnASlowDatabaseWithOneWriter(t *testing.T) {
 	run(t, setup{partitions: 64}, func(t *testing.T, l *lab) {
 		for i := range 3 {
 			lock := make(chan struct{}, 1)
-			l.databases[i].setInterceptor(func(ctx context.Context, method string, _ int, _ []store.Change) error {
+			l.databases[i].Intercept(func(ctx context.Context, method string, _ int, _ []store.Change) error {
 				if method != "Apply" {
 					return nil
 				}
@@ -118,7 +118,7 @@ func TestWrite_KeepsItsBatchesOnASlowDatabaseWithOneWriter(t *testing.T) {
 func TestWrite_DoesNotWaitForASlowPartition(t *testing.T) {
 	run(t, setup{}, func(t *testing.T, l *lab) {
 		primary, _ := l.roles(0)
-		l.databases[primary].setInterceptor(func(ctx context.Context, _ string, p int, c []store.Change) error {
+		l.databases[primary].Intercept(func(ctx context.Context, _ string, p int, c []store.Change) error {
 			if hasPartition(0, p, c) {
 				return pause(ctx, time.Second)
 			}
@@ -139,7 +139,7 @@ func TestWrite_DoesNotWaitForASlowPartition(t *testing.T) {
 
 func (l *lab) increment(ctx context.Context, node int, key string) error {
 	return l.App(node).Update(ctx, key, func(_ context.Context, partition int) ([]byte, error) {
-		count, _ := strconv.Atoi(l.databases[node].get(partition, key))
+		count, _ := strconv.Atoi(l.databases[node].Get(partition, key))
 		return strconv.AppendInt(nil, int64(count+1), 10), nil
 	})
 }
@@ -159,11 +159,11 @@ func TestUpdate_LosesNoIncrement(t *testing.T) {
 		writers.Wait()
 
 		// A change whose writer has given up no longer locks its key, but the next update must still see it.
-		l.databases[primary].setInterceptor(func(ctx context.Context, method string, _ int, _ []store.Change) error {
+		l.databases[primary].Intercept(func(ctx context.Context, method string, _ int, _ []store.Change) error {
 			if method != "Apply" {
 				return nil
 			}
-			l.databases[primary].repair()
+			l.databases[primary].Repair()
 			return pause(ctx, 3*time.Second)
 		})
 		ctx, cancel := context.WithTimeout(t.Context(), time.Millisecond)
@@ -199,7 +199,7 @@ func TestWrite_ABadChangeFailsOnlyItself(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			run(t, setup{}, func(t *testing.T, l *lab) {
 				primary, _ := l.roles(0)
-				l.databases[primary].setInterceptor(func(ctx context.Context, _ string, _ int, c []store.Change) error {
+				l.databases[primary].Intercept(func(ctx context.Context, _ string, _ int, c []store.Change) error {
 					if slices.ContainsFunc(c, func(c store.Change) bool { return string(c.Data) == "bad" }) {
 						return test.reject()
 					}
@@ -244,7 +244,7 @@ func eachFault(t *testing.T, s setup, test func(t *testing.T, l *lab, breakMetho
 				repaired, repair := context.WithCancel(t.Context())
 				defer repair()
 				test(t, l, func(node int, broken string) {
-					l.databases[node].setInterceptor(func(_ context.Context, m string, p int, c []store.Change) error {
+					l.databases[node].Intercept(func(_ context.Context, m string, p int, c []store.Change) error {
 						if m == broken && hasPartition(0, p, c) && repaired.Err() == nil {
 							return fault(repaired.Done())
 						}
@@ -308,7 +308,7 @@ func TestCopy_AFaultAffectsOnlyItsReplica(t *testing.T) {
 				if failed > 0 || l.isInSync(0, learner) {
 					t.Errorf("%d writes have failed, and in sync is %v", failed, l.isInSync(0, learner))
 				}
-				if l.databases[learner].get(0, l.keyIn(0, "old")) == "" {
+				if l.databases[learner].Get(0, l.keyIn(0, "old")) == "" {
 					t.Error("the old data is gone, although no copy has arrived")
 				}
 			})
@@ -325,7 +325,7 @@ func TestDrop_FollowsAMoveAndHealthNamesItsFaults(t *testing.T) {
 			t.Fatal(err)
 		}
 		l.awaitProblem(follower, "store method Drop")
-		l.await("only one remains", time.Minute, func() bool { return len(l.databases[follower].dump().rows) == 1 })
+		l.await("only one remains", time.Minute, func() bool { return len(l.databases[follower].Dump().Rows) == 1 })
 	})
 }
 
@@ -335,13 +335,13 @@ func TestCopy_TakesMinutesUnderLoad(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			run(t, setup{}, func(t *testing.T, l *lab) {
 				primary, learner := l.roles(0)
-				l.databases[primary].setInterceptor(func(ctx context.Context, m string, p int, _ []store.Change) error {
+				l.databases[primary].Intercept(func(ctx context.Context, m string, p int, _ []store.Change) error {
 					if m == "Save" && p == 0 {
 						return pause(ctx, 2*time.Minute)
 					}
 					return nil
 				})
-				l.databases[learner].setInterceptor(func(ctx context.Context, _ string, _ int, c []store.Change) error {
+				l.databases[learner].Intercept(func(ctx context.Context, _ string, _ int, c []store.Change) error {
 					return pause(ctx, time.Duration(len(c))*perChange)
 				})
 				l.killAndForget(learner)
@@ -369,7 +369,7 @@ func TestCopy_EndsAlthoughChangesArriveDuringEachCall(t *testing.T) {
 	run(t, setup{}, func(t *testing.T, l *lab) {
 		_, learner := l.roles(0)
 		l.killAndForget(learner)
-		l.databases[learner].setInterceptor(func(ctx context.Context, method string, _ int, _ []store.Change) error {
+		l.databases[learner].Intercept(func(ctx context.Context, method string, _ int, _ []store.Change) error {
 			times := map[string]time.Duration{"Load": 5 * time.Second, "Apply": 300 * time.Millisecond}
 			return pause(ctx, times[method])
 		})
@@ -379,7 +379,7 @@ func TestCopy_EndsAlthoughChangesArriveDuringEachCall(t *testing.T) {
 			hasEnded = l.isInSync(0, learner)
 			return n < 3000 && !hasEnded
 		}, func(n int) { _ = l.write(l.keyIn(0, fmt.Sprint(n, "-")), "value") })
-		if l.databases[learner].repair(); !hasEnded || l.failed > 0 {
+		if l.databases[learner].Repair(); !hasEnded || l.failed > 0 {
 			t.Errorf("after 30 s, in sync is %v, and %d writes have failed", hasEnded, l.failed)
 		}
 	})
@@ -391,7 +391,7 @@ func TestHealth_NamesTheOptionalMethods(t *testing.T) {
 			run(t, setup{}, func(t *testing.T, l *lab) {
 				repaired, repair := context.WithCancel(t.Context())
 				defer repair()
-				l.databases[1].setInterceptor(func(_ context.Context, called string, _ int, _ []store.Change) error {
+				l.databases[1].Intercept(func(_ context.Context, called string, _ int, _ []store.Change) error {
 					if called != method || repaired.Err() != nil {
 						return nil
 					}
@@ -415,14 +415,14 @@ func TestSplit_KeepsWritesAndPositions(t *testing.T) {
 			}
 			return pause(ctx, 200*time.Millisecond) // The split must wait for slow writes.
 		}
-		l.databases[1].setInterceptor(slowDown)
+		l.databases[1].Intercept(slowDown)
 		l.underLoad(8, 20*time.Millisecond, 0, func() {
 			time.Sleep(time.Second)
 			if err := l.Node(0).Admin().SplitPartitions(t.Context(), 12); err != nil {
 				t.Fatal(err)
 			}
 			l.awaitHealth()
-			l.databases[1].repair()
+			l.databases[1].Repair()
 			l.restartInTurn()
 		})
 		if len(l.latest().Partitions) != 12 || l.loads() > 0 {

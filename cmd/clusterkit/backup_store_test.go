@@ -12,6 +12,7 @@ import (
 
 	"github.com/skshohagmiah/clusterkit/internal/backup"
 	"github.com/skshohagmiah/clusterkit/internal/storebackup"
+	"github.com/skshohagmiah/clusterkit/internal/testutil/memdb"
 	"github.com/skshohagmiah/clusterkit/ring"
 )
 
@@ -47,18 +48,16 @@ func TestBackup_HasTheStoreWhateverHappensDuringSave(t *testing.T) {
 			s.Restart(primary)
 		},
 		"an emptied database": func(s *shop, primary int) {
-			d := &s.databases[primary]
-			d.locked(func() { d.rows, d.bookmark = nil, "" })
+			s.databases[primary].Replace(memdb.Contents{})
 		},
 		"an emptied database that the node has noticed": func(s *shop, primary int) {
-			d := &s.databases[primary]
 			s.intercept(func(ctx context.Context, node int, method string, _ int) error {
 				if node == primary && method == "Load" {
 					<-ctx.Done()
 				}
 				return ctx.Err()
 			})
-			d.locked(func() { d.rows, d.bookmark = nil, "" })
+			s.databases[primary].Replace(memdb.Contents{})
 			time.Sleep(2 * time.Second)
 		},
 	} {
@@ -180,7 +179,7 @@ func TestStart_ImportsTheDatabaseOfTheFirstNode(t *testing.T) {
 		for i := range 300 {
 			key := fmt.Sprint("row-", i)
 			rows[key] = "imported"
-			s.databases[0].set(locator.Locate(key), key, rows[key])
+			s.databases[0].Set(locator.Locate(key), key, rows[key])
 		}
 		s.Restart(0)
 		mustSucceed(t, s.Node(0).WaitReady(t.Context()))

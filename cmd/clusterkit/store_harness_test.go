@@ -18,6 +18,7 @@ import (
 	"github.com/skshohagmiah/clusterkit"
 	"github.com/skshohagmiah/clusterkit/clustertest"
 	"github.com/skshohagmiah/clusterkit/internal/testutil/bubble"
+	"github.com/skshohagmiah/clusterkit/internal/testutil/memdb"
 	"github.com/skshohagmiah/clusterkit/internal/util/wakeup"
 	"github.com/skshohagmiah/clusterkit/replica"
 	"github.com/skshohagmiah/clusterkit/store"
@@ -27,45 +28,10 @@ import (
 // halfway runs in the middle of each Save and Load of a node, and can make it fail or wait.
 type halfway func(ctx context.Context, node int, method string, partition int) error
 
-// shopDatabase outlives the processes of its node. An empty value deletes its key.
+// shopDatabase has a Save and a Load that a restore can catch halfway.
 type shopDatabase struct {
+	memdb.DB
 	halfway func(ctx context.Context, method string, partition int) error
-
-	mu       sync.Mutex
-	rows     map[int]map[string]string
-	bookmark string
-}
-
-func (d *shopDatabase) locked(f func()) {
-	d.mu.Lock()
-	defer d.mu.Unlock()
-	f()
-}
-
-func (d *shopDatabase) partition(index int) (rows map[string]string) {
-	d.locked(func() { rows = maps.Clone(d.rows[index]) })
-	return rows
-}
-
-func (d *shopDatabase) set(partition int, key, value string) {
-	d.locked(func() {
-		if d.rows == nil {
-			d.rows = make(map[int]map[string]string)
-		}
-		if d.rows[partition] == nil {
-			d.rows[partition] = make(map[string]string)
-		}
-		if d.rows[partition][key] = value; value == "" {
-			delete(d.rows[partition], key)
-		}
-	})
-}
-
-func (d *shopDatabase) Apply(_ context.Context, changes []store.Change) error {
-	for _, c := range changes {
-		d.set(c.Partition, c.Key, string(c.Data))
-	}
-	return nil
 }
 
 // Save writes the rows in a random order, so parts of two outputs do not make a whole one.
@@ -73,7 +39,7 @@ func (d *shopDatabase) Save(ctx context.Context, partition int, to io.Writer) er
 	if err := d.halfway(ctx, "Save", partition); err != nil {
 		return err
 	}
-	for key, value := range d.partition(partition) {
+	for key, value := range d.Partition(partition) {
 		if err := json.NewEncoder(to).Encode([2]string{key, value}); err != nil {
 			return err
 		}
@@ -87,39 +53,10 @@ func (d *shopDatabase) Load(ctx context.Context, partition int, from io.Reader) 
 	for rows := json.NewDecoder(from); err == nil && rows.More(); {
 		var row [2]string
 		if err = rows.Decode(&row); err == nil {
-			d.set(partition, row[0], row[1])
+			d.Set(partition, row[0], row[1])
 		}
 	}
 	return err
-}
-
-func (d *shopDatabase) Drop(_ context.Context, partition int) error {
-	d.locked(func() { delete(d.rows, partition) })
-	return nil
-}
-
-func (d *shopDatabase) Split(_ context.Context, s clusterkit.Split) error {
-	for key, value := range d.partition(s.From) {
-		if s.Moves(key) {
-			d.set(s.Into, key, value)
-			d.set(s.From, key, "")
-		}
-	}
-	return nil
-}
-
-func (d *shopDatabase) Bookmark(context.Context) (bookmark string, _ error) {
-	d.locked(func() { bookmark = d.bookmark })
-	return bookmark, nil
-}
-
-func (d *shopDatabase) SwapBookmark(_ context.Context, old, next string) error {
-	d.locked(func() {
-		if d.bookmark == old {
-			d.bookmark = next
-		}
-	})
-	return nil
 }
 
 type shopNode struct {
@@ -292,7 +229,7 @@ func (s *shop) write(key, value string) error {
 func (s *shop) read(key string) (value string, err error) {
 	err = s.onPrimary(func(i int) error {
 		return s.App(i).store.Read(s.t.Context(), key, func(partition int) error {
-			value = s.databases[i].partition(partition)[key]
+			value = s.databases[i].Partition(partition)[key]
 			return nil
 		})
 	})
@@ -328,7 +265,7 @@ func (s *shop) wantRows(want map[string]string) {
 	}
 	for _, p := range s.topology().Partitions {
 		for _, r := range p.Replicas {
-			got := s.databases[shopIndex(r.Node)].partition(p.Index)
+			got := s.databases[shopIndex(r.Node)].Partition(p.Index)
 			if r.State == clusterkit.ReplicaInSync && !maps.Equal(got, shares[p.Index]) {
 				s.t.Fatalf("%s is in sync with other rows of %s: %d instead of %d",
 					r.Node, p.ID, len(got), len(shares[p.Index]))

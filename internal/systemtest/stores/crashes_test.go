@@ -108,9 +108,9 @@ func TestPowerFailure_BusyClusterResumesWritesWithinSecondsAndConverges(t *testi
 
 // haveDatabasesDiverged reports whether node-0 and node-1 differ in the number of rows of at least two partitions.
 func (w *world) haveDatabasesDiverged() bool {
-	first, second, differing := w.databases[0].dump(), w.databases[1].dump(), 0
+	first, second, differing := w.databases[0].Dump(), w.databases[1].Dump(), 0
 	for partition := range w.partitions {
-		if len(first.rows[partition]) != len(second.rows[partition]) {
+		if len(first.Rows[partition]) != len(second.Rows[partition]) {
 			differing++
 		}
 	}

@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"github.com/skshohagmiah/clusterkit"
+	"github.com/skshohagmiah/clusterkit/internal/testutil/memdb"
 	"github.com/skshohagmiah/clusterkit/internal/util/wakeup"
 	"github.com/skshohagmiah/clusterkit/store"
 )
@@ -35,27 +36,13 @@ const (
 	noReply  condition = "losing its replies" // Apply stores its changes and then fails, as after a broken commit.
 )
 
-// contents is what a database holds. The rows are by partition and key.
-type contents struct {
-	rows     map[int]map[string]string
-	bookmark string
-}
-
-func (c contents) clone() contents {
-	clone := contents{rows: make(map[int]map[string]string), bookmark: c.bookmark}
-	for partition, rows := range c.rows {
-		clone.rows[partition] = maps.Clone(rows)
-	}
-	return clone
-}
-
 // database outlives the processes of its node.
 type database struct {
+	memdb.DB
 	// isReplaced says that a fault has replaced the contents, and that the node may not have noticed yet.
 	isReplaced atomic.Bool
 
-	mu sync.Mutex
-	contents
+	mu        sync.Mutex
 	condition condition
 	loaded    []int // the partition of each call of Load
 }
@@ -72,17 +59,9 @@ func (d *database) setCondition(c condition) {
 	d.condition = c
 }
 
-func (d *database) dump() contents {
-	d.mu.Lock()
-	defer d.mu.Unlock()
-	return d.clone()
-}
-
-func (d *database) replace(c contents) {
+func (d *database) replace(c memdb.Contents) {
 	d.isReplaced.Store(true)
-	d.mu.Lock()
-	defer d.mu.Unlock()
-	d.contents = c.clone()
+	d.Replace(c)
 }
 
 // takeLoaded returns the partitions that the database has loaded since the last call.
@@ -91,31 +70,6 @@ func (d *database) takeLoaded() (partitions []int) {
 	defer d.mu.Unlock()
 	partitions, d.loaded = d.loaded, nil
 	return partitions
-}
-
-// get returns "" for a key that is absent.
-func (d *database) get(partition int, key string) (value string, hasBookmark bool) {
-	d.mu.Lock()
-	defer d.mu.Unlock()
-	return d.rows[partition][key], d.bookmark != ""
-}
-
-// set deletes the key if the value is "".
-func (d *database) set(partition int, key, value string) {
-	d.mu.Lock()
-	defer d.mu.Unlock()
-	if d.rows[partition] == nil {
-		d.rows[partition] = make(map[string]string)
-	}
-	if d.rows[partition][key] = value; value == "" {
-		delete(d.rows[partition], key)
-	}
-}
-
-func (d *database) clear(partition int) {
-	d.mu.Lock()
-	defer d.mu.Unlock()
-	delete(d.rows, partition)
 }
 
 // process is one run of a node, and the backend of its store. It is as careless as the contract allows: Save scans in
@@ -181,7 +135,7 @@ func (p *process) Apply(_ context.Context, changes []store.Change) error {
 		return errBroken
 	}
 	for _, c := range changes {
-		p.set(c.Partition, c.Key, string(c.Data))
+		p.Set(c.Partition, c.Key, string(c.Data))
 		p.logf("sets %s in partition-%d to %q", c.Key, c.Partition, unpadded(string(c.Data)))
 		if p.hasGlitch() {
 			return errBroken
@@ -196,11 +150,11 @@ func (p *process) Apply(_ context.Context, changes []store.Change) error {
 // Save takes one half of the time of a copy, and Load the other.
 func (p *process) Save(ctx context.Context, partition int, to io.Writer) error {
 	const pages = 4
-	keys := slices.Sorted(maps.Keys(p.dump().rows[partition]))
+	keys := slices.Sorted(maps.Keys(p.Partition(partition)))
 	for page := range pages {
 		rows := make(map[string]string)
 		for _, key := range keys[page*len(keys)/pages : (page+1)*len(keys)/pages] {
-			rows[key], _ = p.get(partition, key)
+			rows[key] = p.Get(partition, key)
 		}
 		if err := json.NewEncoder(to).Encode(rows); err != nil {
 			return err
@@ -223,7 +177,7 @@ func (p *process) Load(ctx context.Context, partition int, from io.Reader) error
 	p.mu.Lock()
 	p.loaded = append(p.loaded, partition)
 	p.mu.Unlock()
-	p.clear(partition)
+	p.Clear(partition)
 	p.logf("begins to load partition-%d", partition)
 	if err := p.work(ctx, p.world.copyTime()/2); err != nil {
 		return err
@@ -234,7 +188,7 @@ func (p *process) Load(ctx context.Context, partition int, from io.Reader) error
 			return err
 		}
 		for key, value := range rows {
-			p.set(partition, key, value)
+			p.Set(partition, key, value)
 		}
 	}
 	p.logf("has loaded partition-%d", partition)
@@ -254,45 +208,38 @@ func (p *process) Drop(_ context.Context, partition int) error {
 	if err := p.roundTrip(p.world.applyTime); err != nil {
 		return err
 	}
-	p.clear(partition)
+	p.Clear(partition)
 	p.logf("drops partition-%d", partition)
 	return nil
 }
 
 // Split ignores the condition of the database, because an error would stop the node.
 func (p *process) Split(_ context.Context, s clusterkit.Split) error {
-	for key := range p.dump().rows[s.From] {
+	for key := range p.Partition(s.From) {
 		if time.Sleep(5 * time.Millisecond); p.isDead.Load() {
 			return errDead
 		}
-		if value, _ := p.get(s.From, key); s.Moves(key) {
-			p.set(s.Into, key, value)
-			p.set(s.From, key, "")
+		if value := p.Get(s.From, key); s.Moves(key) {
+			p.Set(s.Into, key, value)
+			p.Set(s.From, key, "")
 		}
 	}
 	p.logf("has split partition-%d", s.From)
 	return nil
 }
 
-func (p *process) Bookmark(context.Context) (string, error) {
+func (p *process) Bookmark(ctx context.Context) (string, error) {
 	if err := p.roundTrip(time.Millisecond); err != nil {
 		return "", err
 	}
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	return p.bookmark, nil
+	return p.DB.Bookmark(ctx)
 }
 
-func (p *process) SwapBookmark(_ context.Context, old, next string) error {
+func (p *process) SwapBookmark(ctx context.Context, old, next string) error {
 	if err := p.roundTrip(time.Millisecond); err != nil {
 		return err
 	}
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	if p.bookmark == old {
-		p.bookmark = next
-	}
-	return nil
+	return p.DB.SwapBookmark(ctx, old, next)
 }
 
 // query is the program's own read. isTrusted is false if the database has lost its bookmark.
@@ -300,6 +247,6 @@ func (p *process) query(partition int, key string) (value string, isTrusted bool
 	if err := p.roundTrip(rand.N(time.Millisecond)); err != nil {
 		return "", false, err
 	}
-	value, hasBookmark := p.get(partition, key)
+	value, hasBookmark := p.Query(partition, key)
 	return value, hasBookmark || p.world.inDataDir, nil
 }

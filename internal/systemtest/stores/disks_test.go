@@ -12,6 +12,7 @@ import (
 
 	"github.com/skshohagmiah/clusterkit"
 	"github.com/skshohagmiah/clusterkit/internal/attach"
+	"github.com/skshohagmiah/clusterkit/internal/testutil/memdb"
 	"github.com/skshohagmiah/clusterkit/internal/topology"
 )
 
@@ -36,7 +37,7 @@ var diskFaults = []fault{
 		s.whileDown(func(i int) { s.databases[i].replace(s.dumps[i]) })
 	}},
 	{name: "restore another's dump", weight: 1, separatesData: true, inject: func(s strike) {
-		dump := s.databases[s.nodes[1]].dump()
+		dump := s.databases[s.nodes[1]].Dump()
 		s.whileDown(func(i int) { s.databases[i].replace(dump) })
 	}},
 
@@ -50,7 +51,7 @@ var diskFaults = []fault{
 type volume struct {
 	node     int
 	dir      string
-	database contents
+	database memdb.Contents
 	at       time.Duration
 }
 
@@ -68,7 +69,7 @@ func (in *injector) takeSnapshot(rng *rand.Rand) volume {
 }
 
 func (in *injector) copyVolume(i int) volume {
-	v := volume{node: i, dir: in.t.TempDir(), database: in.databases[i].dump(), at: in.elapsed()}
+	v := volume{node: i, dir: in.t.TempDir(), database: in.databases[i].Dump(), at: in.elapsed()}
 	in.must(os.CopyFS(v.dir, os.DirFS(in.DataDir(i))))
 	return v
 }
@@ -79,7 +80,7 @@ func (in *injector) must(err error) {
 	}
 }
 
-func (in *injector) emptyDatabase(i int) { in.databases[i].replace(contents{}) }
+func (in *injector) emptyDatabase(i int) { in.databases[i].replace(memdb.Contents{}) }
 func (in *injector) deleteDataDir(i int) { in.must(os.RemoveAll(in.DataDir(i))) }
 
 func (in *injector) loseDisk(i int) {
@@ -188,9 +189,9 @@ func (s strike) startWithoutDataDirs() {
 	nodes := s.rng.Perm(s.Len()) // One may have joined by now.
 	pick(s.rng, s.kill, s.stop)(nodes...)
 	unmounted := s.t.TempDir()
-	var before [maxNodes]contents
+	var before [maxNodes]memdb.Contents
 	for _, i := range nodes {
-		before[i] = s.databases[i].dump()
+		before[i] = s.databases[i].Dump()
 		s.must(os.MkdirAll(s.DataDir(i), 0o700))
 		s.must(os.Rename(s.DataDir(i), filepath.Join(unmounted, nodeID(i))))
 	}
@@ -205,7 +206,7 @@ func (s strike) startWithoutDataDirs() {
 		s.failf("a new cluster has formed on the databases of the old one")
 	}
 	for _, i := range nodes {
-		if before[i].bookmark != "" && !reflect.DeepEqual(s.databases[i].dump().rows, before[i].rows) {
+		if before[i].Bookmark != "" && !reflect.DeepEqual(s.databases[i].Dump().Rows, before[i].Rows) {
 			s.failf("%s has changed the rows in its database, although it had no DataDir", nodeID(i))
 		}
 		s.deleteDataDir(i)

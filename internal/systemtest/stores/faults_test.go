@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/skshohagmiah/clusterkit"
+	"github.com/skshohagmiah/clusterkit/internal/testutil/memdb"
 	"github.com/skshohagmiah/clusterkit/internal/topology"
 )
 
@@ -55,9 +56,9 @@ var faults = []fault{
 // injector injects the faults of one round. They overlap, because each runs in the background.
 type injector struct {
 	*world
-	dumps   [maxNodes]contents    // from the beginning of the round
-	volumes []volume              // from the beginnings of this round and the earlier ones
-	isBusy  [maxNodes]atomic.Bool // A task is stopping or starting the node.
+	dumps   [maxNodes]memdb.Contents // from the beginning of the round
+	volumes []volume                 // from the beginnings of this round and the earlier ones
+	isBusy  [maxNodes]atomic.Bool    // A task is stopping or starting the node.
 	// forgotten is the version of the topology at which a node has got an old volume, or 0. See mayForkRaftLog.
 	forgotten [maxNodes]atomic.Uint64
 	// displaced is the volume that the old one has replaced.

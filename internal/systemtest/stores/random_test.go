@@ -83,7 +83,7 @@ func (h *history) playRound() {
 	h.volumes = append(h.volumes, in.takeSnapshot(h.rng))
 	in.volumes = h.volumes
 	for i := range h.databases {
-		in.dumps[i] = h.databases[i].dump()
+		in.dumps[i] = h.databases[i].Dump()
 	}
 	// A recovery may take minutes, for which the full load would cost too much CPU time.
 	var isSlow atomic.Bool

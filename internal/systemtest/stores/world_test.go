@@ -69,9 +69,6 @@ func run(t *testing.T, s settings, test func(*world)) {
 	t.Parallel()
 	bubble.Test(t, func(t *testing.T) {
 		w := &world{settings: s, t: t, began: time.Now(), newest: &topology.Topology{}}
-		for i := range w.databases {
-			w.databases[i].rows = make(map[int]map[string]string)
-		}
 		w.Cluster = clustertest.NewCluster(t, s.nodes, w.open, func(i int, o *clusterkit.Options) {
 			o.Config.PartitionCount = s.partitions
 			if w.mayBootstrap.Load() {
@@ -306,14 +303,14 @@ func (w *world) checkConvergence() (inSyncSince time.Time) {
 	}
 	w.audit(w.ledger.keys())
 	for _, p := range w.topology().Partitions {
-		primary := w.databases[indexOf(p.Primary)].dump().rows[p.Index]
+		primary := w.databases[indexOf(p.Primary)].Dump().Rows[p.Index]
 		for key := range primary {
 			if index, _ := w.partitionOf(key); index != p.Index {
 				w.failf("%s has %s in %s, to which it does not belong", p.Primary, key, p.ID)
 			}
 		}
 		for i := range w.Len() {
-			rows := w.databases[i].dump().rows[p.Index]
+			rows := w.databases[i].Dump().Rows[p.Index]
 			if p.Replica(nodeID(i)) != nil {
 				w.compare(p, i, rows, primary)
 			} else if len(rows) > 0 && (p.Losses == 0 || w.promotions.Load() == 0) {
@@ -358,7 +355,7 @@ func (w *world) audit(keys []string) {
 		}
 		for _, r := range t.Partitions[index].Replicas {
 			d := &w.databases[indexOf(r.Node)]
-			value, _ := d.get(index, key)
+			value := d.Get(index, key)
 			if r.State == topology.ReplicaInSync && !d.isReplaced.Load() && w.topology() == t {
 				w.check(fmt.Sprintf("the in-sync replica of partition-%d on %s", index, r.Node), key, value, before)
 			}
@@ -370,7 +367,7 @@ func (w *world) audit(keys []string) {
 func (w *world) isComplete(node, partition int) bool {
 	return !slices.ContainsFunc(w.ledger.keys(), func(key string) bool {
 		index, ok := w.partitionOf(key)
-		value, _ := w.databases[node].get(partition, key)
+		value := w.databases[node].Get(partition, key)
 		return ok && index == partition && w.ledger.check(key, unpadded(value), w.ledger.now()) != nil
 	})
 }
