@@ -15,8 +15,8 @@ type row struct {
 	changes []*rowChange
 	// oldestInWindow is the revision of the first of those.
 	oldestInWindow uint64
-	// doubt, unless it is 0, says why the run must not bring the row back.
-	doubt Outcome
+	// absence, unless it is 0, says why the run must not bring the row back.
+	absence Outcome
 }
 
 // rowRecord is what a run knows of a row. It passes from one window to the next.

@@ -29,8 +29,8 @@ type modelWrite struct {
 	before, after map[string]string
 }
 
-// model is a cluster with one table and one partition, and an operator who lists each of its bad writes at once. The
-// index of a log entry is its revision.
+// model is a cluster with one table and one partition, and an operator who lists each of its bad writes immediately.
+// The index of a log entry is its revision.
 type model struct {
 	rows     map[string]modelRow
 	revision uint64

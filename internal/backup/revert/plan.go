@@ -37,7 +37,7 @@ func (g *group) plan(options Options) *step {
 			if c.Gap != 0 {
 				obstacles[c.row] = c.Gap
 			} else if obstacle := obstacles[c.row]; inForce[t] && (obstacle == 0 || obstacle == Rewritten) {
-				obstacles[c.row] = cmp.Or(c.row.doubt, obstacle) // Options.ByValue alone would not help.
+				obstacles[c.row] = cmp.Or(c.row.absence, obstacle) // Options.ByValue alone would not help.
 			}
 			isFree = isFree && obstacles[c.row] == 0
 		}

@@ -210,30 +210,30 @@ func (r *run) findGap(c, next *change) (Outcome, error) {
 		return 0, nil
 	}
 	// The next change is from a list that began later, and has found the row absent.
-	doubt, err := r.history.follows(c, next.Revision)
-	return r.options.unlessAccepted(doubt), err
+	reason, err := r.history.follows(c, next.Revision)
+	return r.options.unlessAccepted(reason), err
 }
 
-// findDoubt sets the doubt of a row.
-func (r *run) findDoubt(row *row) (err error) {
+// checkAbsence sets the absence of a row.
+func (r *run) checkAbsence(row *row) (err error) {
 	switch {
 	case row.Delete != nil:
-		row.doubt, err = r.history.follows(row.Delete, 0)
+		row.absence, err = r.history.follows(row.Delete, 0)
 	case row.State.Hash == "" && !row.IsIntact:
-		row.doubt = DeletedLater
+		row.absence = DeletedLater
 	default:
-		row.doubt = 0
+		row.absence = 0
 	}
-	row.doubt = r.options.unlessAccepted(row.doubt)
+	row.absence = r.options.unlessAccepted(row.absence)
 	return err
 }
 
-// unlessAccepted returns 0 if the options override a doubt, and otherwise the doubt.
-func (o *Options) unlessAccepted(doubt Outcome) Outcome {
-	if o.Unverified && (doubt == Unverified || o.ByValue) {
+// unlessAccepted returns 0 if the options override a reason to keep a row absent, and otherwise that reason.
+func (o *Options) unlessAccepted(reason Outcome) Outcome {
+	if o.Unverified && (reason == Unverified || o.ByValue) {
 		return 0
 	}
-	return doubt
+	return reason
 }
 
 // record counts the outcomes, and stores the changes that stay.

@@ -21,7 +21,7 @@ func (r *run) advance(ctx context.Context, groups []*group) (unfinished []*group
 	var steps, conflicts []*step
 	for _, g := range groups {
 		for _, row := range g.rows {
-			if err := r.findDoubt(row); err != nil {
+			if err := r.checkAbsence(row); err != nil {
 				return nil, err
 			}
 		}
