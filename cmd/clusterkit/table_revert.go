@@ -67,14 +67,16 @@ func (c *tableRevertCmd) Run(e *env) error {
 }
 
 func (c *tableRevertCmd) readInput(e *env, progress func(lines int)) (*revert.Input, error) {
-	switch {
-	case c.File != "-":
-		return revert.ReadFile(e.ctx, c.File, progress)
-	case e.interactive:
+	if c.File == "-" && e.interactive {
 		return nil, errors.New(
 			`standard input is a terminal: pipe in the lines of "clusterkit table changes", or give a file`)
 	}
-	return revert.Read(e.ctx, e.stdin, progress)
+	file, closeFile, err := e.open(c.File)
+	if err != nil {
+		return nil, err
+	}
+	defer closeFile()
+	return revert.Read(e.ctx, file, progress)
 }
 
 // report prints the lines of the changes that stay to standard output, and a summary to standard error.

@@ -303,3 +303,24 @@ func (l *logReader) addArchived(page *archive.LogPage) (isNew bool) {
 	}
 	return true
 }
+
+// await returns the result of a call that takes no context, or the error of ctx as soon as that is done. The call then
+// continues in its goroutine, so the caller must not touch its arguments again.
+func await[T any](ctx context.Context, call func() (T, error)) (zero T, _ error) {
+	if err := ctx.Err(); err != nil {
+		return zero, err
+	}
+	var result T
+	done := make(chan error, 1)
+	go func() {
+		var err error
+		result, err = call()
+		done <- err
+	}()
+	select {
+	case err := <-done:
+		return result, err
+	case <-ctx.Done():
+		return zero, ctx.Err()
+	}
+}

@@ -2,12 +2,12 @@ package revert
 
 import (
 	"bufio"
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"io"
 	"maps"
-	"os"
 	"slices"
 )
 
@@ -29,8 +29,6 @@ type Input struct {
 // Read reads the lines of a Formatter to their end. They may be in any order, repeated, or rewritten by jq. It returns
 // an error if there is no line, or if any line is incomplete or was edited. It calls progress with the number of lines
 // so far. The caller must call Close after success.
-//
-// Read returns once ctx is done, even if that leaves a goroutine blocked in source.
 func Read(ctx context.Context, source io.Reader, progress func(lines int)) (_ *Input, err error) {
 	in := &Input{
 		formats: make(map[string]uint32), clusterIDs: make(map[string]bool), archives: make(map[string]bool),
@@ -39,10 +37,10 @@ func Read(ctx context.Context, source io.Reader, progress func(lines int)) (_ *I
 	if in.store, err = openStore(); err != nil {
 		return nil, err
 	}
-	p := newParser(ctx, source)
+	p := newParser(source)
 	for lines := 0; err == nil; lines++ {
 		progress(lines)
-		err = in.addNext(p)
+		err = cmp.Or(ctx.Err(), in.addNext(p))
 	}
 	if errors.Is(err, io.EOF) {
 		err = in.check(ctx)
@@ -52,16 +50,6 @@ func Read(ctx context.Context, source io.Reader, progress func(lines int)) (_ *I
 		return nil, err
 	}
 	return in, nil
-}
-
-// ReadFile is Read for a file, which may be a named pipe.
-func ReadFile(ctx context.Context, name string, progress func(lines int)) (*Input, error) {
-	file, err := await(ctx, func() (*os.File, error) { return os.Open(name) }) //#nosec G304 -- the operator's file
-	if err != nil {
-		return nil, err
-	}
-	defer func() { _ = file.Close() }() // opened read-only
-	return Read(ctx, file, progress)
 }
 
 // Close removes the temporary files.
@@ -81,9 +69,9 @@ func (in *Input) OtherCluster(id string) string {
 }
 
 // WriteLeft writes the lines of the changes that Run has left, ordered by revision, with their Outcome in the field
-// "left". Read accepts them. It returns once ctx is done, even if that leaves a goroutine blocked in out.
+// "left". Read accepts them.
 func (in *Input) WriteLeft(ctx context.Context, out io.Writer) error {
-	buffered := bufio.NewWriterSize(interruptible(ctx, out.Write), bufferBytes)
+	buffered := bufio.NewWriterSize(out, bufferBytes)
 	for c, err := range in.store.changes(ctx, spaceLeft.key(), nil) {
 		if err != nil {
 			return err

@@ -8,7 +8,6 @@ import (
 	"reflect"
 	"strings"
 	"testing"
-	"testing/synctest"
 
 	"golang.org/x/text/encoding/unicode"
 	"pgregory.net/rapid"
@@ -97,7 +96,7 @@ func TestRead_RefusesAnEndlessLine(t *testing.T) {
 		"\x00": "line 1: this is not a line", " ": "more than 32 MiB", "\n" + `{"key":"a`: "line 2: this is not a line",
 	} {
 		read := 0
-		endless := transferFunc(func(p []byte) (int, error) {
+		endless := readerFunc(func(p []byte) (int, error) {
 			read += len(p)
 			return copy(p, strings.Repeat(start[len(start)-1:], len(p))), nil
 		})
@@ -108,21 +107,25 @@ func TestRead_RefusesAnEndlessLine(t *testing.T) {
 	}
 }
 
-func TestRead_EndsWhileItWaitsAndLeavesNoFile(t *testing.T) {
+type readerFunc func([]byte) (int, error)
+
+func (f readerFunc) Read(p []byte) (int, error) { return f(p) }
+
+func TestRead_StopsWithItsContextAndLeavesNoFile(t *testing.T) {
 	dir := t.TempDir()
 	t.Setenv("TMPDIR", dir)
-	synctest.Test(t, func(t *testing.T) {
-		ctx, cancel := context.WithCancel(t.Context())
-		silent := transferFunc(func([]byte) (int, error) {
+	ctx, cancel := context.WithCancel(t.Context())
+	defer cancel()
+	_, err := Read(ctx, strings.NewReader(strings.Repeat(play("!x=1").lines[0], 9)), func(lines int) {
+		if lines == 2 {
 			cancel()
-			<-t.Context().Done()
-			return 0, io.EOF
-		})
-		source := io.MultiReader(strings.NewReader(play("!x=1").lines[0]), silent)
-		if _, err := Read(ctx, source, func(int) {}); !errors.Is(err, context.Canceled) {
-			t.Errorf("got %v", err)
+		} else if lines > 2 {
+			t.Errorf("it has gone on to line %d", lines)
 		}
 	})
+	if !errors.Is(err, context.Canceled) {
+		t.Errorf("got %v", err)
+	}
 	if files, err := os.ReadDir(dir); len(files) > 0 || err != nil {
 		t.Errorf("got the files %v and %v", files, err)
 	}

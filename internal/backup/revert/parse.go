@@ -3,7 +3,6 @@ package revert
 import (
 	"bufio"
 	"bytes"
-	"context"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -12,6 +11,9 @@ import (
 	"golang.org/x/text/encoding/unicode"
 	"golang.org/x/text/transform"
 )
+
+// bufferBytes is the size of the reads and writes of files and pipes.
+const bufferBytes = 256 << 10
 
 // maxLineBytes bounds the memory for a wrong file. A Formatter stays below half of it, which leaves jq room to indent.
 const maxLineBytes = 32 << 20
@@ -33,14 +35,15 @@ type parser struct {
 }
 
 // newParser returns a parser for UTF-8, or for UTF-16 with a byte order mark.
-func newParser(ctx context.Context, source io.Reader) *parser {
-	buffered := bufio.NewReaderSize(interruptible(ctx, source.Read), bufferBytes)
+func newParser(source io.Reader) *parser {
+	buffered := bufio.NewReaderSize(source, bufferBytes)
 	p := &parser{source: transform.NewReader(buffered, unicode.BOMOverride(transform.Nop)), lineNumber: 1}
-	p.decoder = json.NewDecoder(transferFunc(p.read))
+	p.decoder = json.NewDecoder(p)
 	return p
 }
 
-func (p *parser) read(buffer []byte) (n int, err error) {
+// Read implements io.Reader for the decoder.
+func (p *parser) Read(buffer []byte) (n int, err error) {
 	if len(p.pending) > maxLineBytes {
 		return 0, errLongLine
 	}
