@@ -70,9 +70,9 @@ func TestTableChanges_EndsWhileItsOutputIsBlocked(t *testing.T) {
 		d.set("k", 1)
 		d.awaitArchive()
 		unread, stdout := io.Pipe()
-		defer unread.Close()
 		ctx, cancel := context.WithTimeout(t.Context(), time.Second)
 		defer cancel()
+		context.AfterFunc(ctx, func() { _ = unread.CloseWithError(ctx.Err()) }) // as an interrupt.File does
 		command := tableChangesCmd{Dir: d.dir, Tables: []string{"stock"}, Since: timeFlag{absolute: since}}
 		err := command.Run(&env{ctx: ctx, stdout: stdout, stderr: io.Discard, now: d.now})
 		wantContains(t, "the error", fmt.Sprint(err), "the list is incomplete")

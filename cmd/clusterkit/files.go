@@ -1,7 +1,6 @@
 package main
 
 import (
-	"context"
 	"errors"
 	"fmt"
 	"io"
@@ -9,58 +8,12 @@ import (
 	"path/filepath"
 	"regexp"
 	"strings"
-	"sync"
-	"time"
 
 	"github.com/skshohagmiah/clusterkit/internal/backup/archive"
+	"github.com/skshohagmiah/clusterkit/internal/util/interrupt"
 )
 
 // This file has the files, directories and standard streams that an operator gives to a command.
-
-// stalledPipeTimeout is how long a read or a write may still take after Ctrl-C.
-const stalledPipeTimeout = 200 * time.Millisecond
-
-// interruptible is a file whose reads and writes give up soon after ctx is done. The process does not own its standard
-// streams, so it can set no deadline on them. An abandoned call may go on using its buffer until the process exits.
-type interruptible struct {
-	ctx  context.Context
-	file *os.File
-}
-
-// Read implements io.Reader.
-func (f interruptible) Read(b []byte) (int, error) {
-	if f.ctx.Err() != nil {
-		return 0, f.ctx.Err()
-	}
-	return unlessInterrupted(f.ctx, func() (int, error) { return f.file.Read(b) })
-}
-
-// Write implements io.Writer. It still works after Ctrl-C, so that a command can report what it has done.
-func (f interruptible) Write(b []byte) (int, error) {
-	return unlessInterrupted(f.ctx, func() (int, error) { return f.file.Write(b) })
-}
-
-// unlessInterrupted returns the results of call, or abandons it stalledPipeTimeout after ctx is done.
-func unlessInterrupted[T any](ctx context.Context, call func() (T, error)) (zero T, _ error) {
-	var result T
-	var err error
-	done := make(chan struct{})
-	new(sync.WaitGroup).Go(func() {
-		defer close(done)
-		result, err = call()
-	})
-	select {
-	case <-done:
-		return result, err
-	case <-ctx.Done():
-	}
-	select {
-	case <-done:
-		return result, err
-	case <-time.After(stalledPipeTimeout):
-		return zero, ctx.Err()
-	}
-}
 
 // open opens a file for reading, or returns standard input for "-". Ctrl-C ends the wait for a pipe.
 func (e *env) open(path string) (_ io.Reader, closeFile func(), _ error) {
@@ -71,7 +24,7 @@ func (e *env) open(path string) (_ io.Reader, closeFile func(), _ error) {
 		return nil, nil, err
 	}
 	//#nosec G304 -- the operator chooses the file
-	file, err := unlessInterrupted(e.ctx, func() (*os.File, error) { return os.Open(path) })
+	file, err := interrupt.Await(e.ctx, func() (*os.File, error) { return os.Open(path) })
 	if err != nil {
 		return nil, nil, err
 	}
@@ -79,7 +32,7 @@ func (e *env) open(path string) (_ io.Reader, closeFile func(), _ error) {
 	if info, err := file.Stat(); err == nil && info.Mode().IsRegular() {
 		return file, closeFile, nil
 	}
-	return interruptible{e.ctx, file}, closeFile, nil
+	return interrupt.NewFile(e.ctx, file), closeFile, nil
 }
 
 // openBackup is open for a backup, which no terminal passes on unchanged.

@@ -4,6 +4,8 @@ import (
 	"os"
 	"strings"
 	"testing"
+
+	"github.com/skshohagmiah/clusterkit/internal/util/interrupt"
 )
 
 func TestCommands_WriteNoRawDataToATerminal(t *testing.T) {
@@ -13,7 +15,7 @@ func TestCommands_WriteNoRawDataToATerminal(t *testing.T) {
 	defer func() { mustSucceed(t, terminal.Close()) }()
 	for _, args := range [][]string{{"backup"}, {"debug", "-"}, {"table", "get", "stock", "tea", "--raw"}} {
 		var stderr strings.Builder
-		code := run(t.Context(), args, interruptible{t.Context(), terminal}, &stderr)
+		code := run(t.Context(), args, interrupt.NewFile(t.Context(), terminal), &stderr)
 		if code != exitFailed || !strings.Contains(stderr.String(), "standard output is a terminal") {
 			t.Errorf("%q: got exit %d and %q, want a refusal of the terminal", args, code, &stderr)
 		}

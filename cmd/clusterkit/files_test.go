@@ -1,8 +1,6 @@
 package main
 
 import (
-	"context"
-	"errors"
 	"os"
 	"path/filepath"
 	"strings"
@@ -39,21 +37,5 @@ func TestArchiveCommands_RefuseAURL(t *testing.T) {
 	}
 	if entries, err := os.ReadDir("."); err != nil || len(entries) > 0 {
 		t.Errorf("got %v, %v; want an empty directory", entries, err)
-	}
-}
-
-func TestInterruptible_EndsTheWaitForAStalledPipe(t *testing.T) {
-	t.Parallel()
-	r, w, err := os.Pipe()
-	mustSucceed(t, err)
-	defer func() { mustSucceed(t, errors.Join(r.Close(), w.Close())) }()
-	ctx, cancel := context.WithCancel(t.Context())
-	cancel()
-
-	if _, err := (interruptible{ctx, r}).Read(make([]byte, 1)); !errors.Is(err, context.Canceled) {
-		t.Errorf("the read returns %v, want context.Canceled", err)
-	}
-	if _, err := (interruptible{ctx, w}).Write(make([]byte, 16<<20)); !errors.Is(err, context.Canceled) {
-		t.Errorf("the write returns %v, want context.Canceled", err)
 	}
 }

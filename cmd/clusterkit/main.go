@@ -15,6 +15,7 @@ import (
 	"github.com/alecthomas/kong"
 
 	"github.com/skshohagmiah/clusterkit/internal/backup"
+	"github.com/skshohagmiah/clusterkit/internal/util/interrupt"
 	"github.com/skshohagmiah/clusterkit/internal/version"
 )
 
@@ -41,7 +42,7 @@ type exitError struct {
 func main() {
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
 	context.AfterFunc(ctx, stop) // A second signal ends the process at once.
-	code := run(ctx, os.Args[1:], interruptible{ctx, os.Stdout}, os.Stderr)
+	code := run(ctx, os.Args[1:], interrupt.NewFile(ctx, os.Stdout), os.Stderr)
 	stop()
 	os.Exit(code)
 }
@@ -155,8 +156,8 @@ func run(ctx context.Context, args []string, stdout, stderr io.Writer) (code int
 		return exitUsage
 	}
 	e := &env{
-		ctx: ctx, stdin: interruptible{ctx, os.Stdin}, stdout: stdout, stderr: stderr, now: time.Now,
-		interactive: isTerminal(os.Stdin), command: command.Selected().Name,
+		ctx: ctx, stdin: interrupt.NewFile(ctx, os.Stdin), stdout: stdout, stderr: stderr,
+		now: time.Now, interactive: isTerminal(os.Stdin), command: command.Selected().Name,
 	}
 	if err := command.Run(e); err != nil {
 		safePrintf(stderr, "clusterkit: %v\n", err)

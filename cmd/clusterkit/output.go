@@ -14,6 +14,7 @@ import (
 
 	"github.com/mattn/go-isatty"
 
+	"github.com/skshohagmiah/clusterkit/internal/util/interrupt"
 	"github.com/skshohagmiah/clusterkit/internal/util/textcheck"
 )
 
@@ -155,8 +156,8 @@ func isTerminal(w io.Writer) bool {
 	switch wrapper := w.(type) {
 	case replacingWriter:
 		w = wrapper.w
-	case interruptible:
-		w = wrapper.file
+	case *interrupt.File:
+		w = wrapper.Unwrap()
 	}
 	file, ok := w.(*os.File)
 	return ok && (isatty.IsTerminal(file.Fd()) || isatty.IsCygwinTerminal(file.Fd()))

@@ -3,7 +3,6 @@ package main
 import (
 	"bufio"
 	"cmp"
-	"context"
 	"errors"
 	"fmt"
 	"io"
@@ -46,7 +45,7 @@ func (c *tableChangesCmd) Run(e *env) error {
 		return err
 	}
 	signal.Ignore(syscall.SIGPIPE) // A pipe into head would end the process before it has removed its temporary files.
-	out := bufio.NewWriterSize(interruptibleWriter{ctx: e.ctx, writer: e.stdout}, 64<<10)
+	out := bufio.NewWriterSize(e.stdout, 64<<10)
 	var formatter revert.Formatter
 	trails := revert.NewTrails(index, c.Dir, c.Tables, period.From)
 	defer trails.Close()
@@ -91,32 +90,6 @@ func reportGaps(out io.Writer, gaps []archive.Gap) (err error) {
 			archive.FormatTime(gap.From), archive.FormatTime(gap.To), fault, gap.Cause, gap.Describe())
 	}
 	return err
-}
-
-// interruptibleWriter abandons a write once its context is done, as one to a pager that waits for a key. The caller
-// must then leave the bytes unchanged.
-type interruptibleWriter struct {
-	ctx    context.Context
-	writer io.Writer
-}
-
-func (w interruptibleWriter) Write(b []byte) (int, error) {
-	if err := w.ctx.Err(); err != nil {
-		return 0, err
-	}
-	var written int
-	done := make(chan error, 1)
-	go func() {
-		var err error
-		written, err = w.writer.Write(b)
-		done <- err
-	}()
-	select {
-	case err := <-done:
-		return written, err
-	case <-w.ctx.Done():
-		return 0, w.ctx.Err()
-	}
 }
 
 func (c *tableChangesCmd) period(e *env, index *archive.Index) (period archive.Period, err error) {

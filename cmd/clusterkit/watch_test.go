@@ -38,7 +38,10 @@ func TestChangePrinter_PrintsOneLinePerChange(t *testing.T) {
 	t.Parallel()
 	var out bytes.Buffer
 	printer := &changePrinter{out: &out, now: fixedNow}
-	for _, e := range []adminclient.Event{
+	for _, e := range []struct {
+		ID, Name string
+		Data     []byte
+	}{
 		{"7", "topology", []byte(initialSnapshot)},
 		{"", "leader", []byte(`{"leader_id":"a","term":2}`)},
 		{"8", "topology", []byte(failoverEvent)},
@@ -78,7 +81,8 @@ func TestChangePrinter_PrintsOneLinePerChange(t *testing.T) {
 	if printer.lastEventID != "12" {
 		t.Errorf("lastEventID = %q, want 12", printer.lastEventID)
 	}
-	if err := printer.handleEvent(adminclient.Event{"13", "topology", []byte(`[]`)}); !errors.Is(err, errEventFormat) {
+	malformed := adminclient.Event{ID: "13", Name: "topology", Data: []byte(`[]`)}
+	if err := printer.handleEvent(malformed); !errors.Is(err, errEventFormat) {
 		t.Errorf("malformed event: got %v, want errEventFormat", err)
 	}
 }

@@ -219,11 +219,11 @@ func (a *archiver) readChanges(
 	}
 	var response struct {
 		exportPage
-		// Changes hides exportPage.Data, which saves a second pass over megabytes.
-		Changes tablebackup.Changes `json:"data"`
+		// Data hides exportPage.Data, which saves a second pass over megabytes.
+		Data tablebackup.Changes `json:"data"`
 	}
 	err = client.Post(ctx, "backup/export", map[string]string{"from": request.Cursor()}, &response)
-	page, changes := response.exportPage, response.Changes
+	page, changes := response.exportPage, response.Data
 	if adminclient.HasCode(err, "no_tables") && request.Version == 0 {
 		if err = client.Post(ctx, "backup/export", map[string]string{"from": ""}, &page); page.Store == "" {
 			return page, tablebackup.Changes{}, err

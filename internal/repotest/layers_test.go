@@ -117,7 +117,7 @@ var layers = []layer{
 		"transport/connlimit  transport/dial  transport/rawconn",
 		"transport/netutil  transport/keyed  util/fstree",
 		"util/fsutil",
-		"util/guard  util/resources  util/switches  util/wakeup",
+		"util/guard  util/interrupt  util/resources  util/switches  util/wakeup",
 	}},
 	{name: "decisions", pure: true, rows: []string{
 		"rebalance/placement  rebalance/primaries  replica/lock/internal/queue",

@@ -6,6 +6,7 @@ import (
 	"context"
 	"fmt"
 	"io"
+	"sync"
 	"time"
 
 	"golang.org/x/text/encoding/unicode"
@@ -47,7 +48,7 @@ type batcher struct {
 func newBatcher(ctx context.Context, input io.Reader) *batcher {
 	b := &batcher{chunks: make(chan []byte, batchBytes/chunkBytes)}
 	text := transform.NewReader(bufio.NewReaderSize(input, readBytes), unicode.BOMOverride(transform.Nop))
-	go b.read(ctx, text)
+	new(sync.WaitGroup).Go(func() { b.read(ctx, text) })
 	return b
 }
 

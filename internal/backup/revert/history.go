@@ -10,6 +10,7 @@ import (
 
 	"github.com/skshohagmiah/clusterkit/internal/backup/archive"
 	"github.com/skshohagmiah/clusterkit/internal/topology"
+	"github.com/skshohagmiah/clusterkit/internal/util/interrupt"
 	"github.com/skshohagmiah/clusterkit/internal/util/wakeup"
 	"github.com/skshohagmiah/clusterkit/replica/tablebackup"
 )
@@ -256,7 +257,7 @@ func (h *history) bridge(ctx context.Context, ends map[int]position, mayReadArch
 
 // readArchive advances some logs up to their first gap in an archive, and stores the changes beyond that too.
 func (h *history) readArchive(ctx context.Context, dir string, wanted map[int]position) error {
-	index, err := await(ctx, func() (*archive.Index, error) { return archive.Open(dir) })
+	index, err := interrupt.Await(ctx, func() (*archive.Index, error) { return archive.Open(dir) })
 	if err != nil {
 		h.blindness = fmt.Errorf("the archive cannot be read: %w", err)
 		return ctx.Err()
@@ -302,25 +303,4 @@ func (l *logReader) addArchived(page *archive.LogPage) (isNew bool) {
 		l.archived = through
 	}
 	return true
-}
-
-// await returns the result of a call that takes no context, or the error of ctx as soon as that is done. The call then
-// continues in its goroutine, so the caller must not touch its arguments again.
-func await[T any](ctx context.Context, call func() (T, error)) (zero T, _ error) {
-	if err := ctx.Err(); err != nil {
-		return zero, err
-	}
-	var result T
-	done := make(chan error, 1)
-	go func() {
-		var err error
-		result, err = call()
-		done <- err
-	}()
-	select {
-	case err := <-done:
-		return result, err
-	case <-ctx.Done():
-		return zero, ctx.Err()
-	}
 }
