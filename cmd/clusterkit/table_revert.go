@@ -33,7 +33,7 @@ func (*tableRevertCmd) Help() string {
 		"It refuses state machines and tables of locks, and needs the same rights as a restore.\n\n" +
 		"A deleted row stays absent if it was written and deleted again since. The command looks for that in the " +
 		"nodes' logs, and in the archive if those do not reach back to the time of the list. If neither can tell, it " +
-		"needs --unverified. That flag and --by-value together bring the row back in any case.\n\n" +
+		"needs --unverified. A delete of a row that was already absent is in no log, so it does not count.\n\n" +
 		`It prints the lines of the changes that it leaves, with the reason in the field "left", and then exits with ` +
 		"status 3. Repeating it is harmless. If it is interrupted, run the same command again. That needs --by-value " +
 		"if thousands of the transactions share a row."

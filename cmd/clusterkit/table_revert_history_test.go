@@ -1,9 +1,14 @@
 package main
 
 import (
+	"bytes"
+	"context"
 	"errors"
+	"io"
+	"net"
 	"os"
 	"strings"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -167,4 +172,50 @@ func TestTableRevert_LeavesARowThatItsOwnerHasDeletedSince(t *testing.T) {
 			})
 		})
 	}
+}
+
+// lostResponse is a connection that loses the response to a revert's write, and calls onLoss instead.
+type lostResponse struct {
+	net.Conn
+	hasWrite atomic.Bool
+	onLoss   func() (isLost bool)
+}
+
+func (c *lostResponse) Write(b []byte) (int, error) {
+	if bytes.Contains(b, []byte(`"writes":`)) {
+		c.hasWrite.Store(true)
+	}
+	return c.Conn.Write(b)
+}
+
+func (c *lostResponse) Read(b []byte) (int, error) {
+	n, err := c.Conn.Read(b)
+	if c.hasWrite.Swap(false) && c.onLoss() {
+		return 0, io.ErrUnexpectedEOF
+	}
+	return n, err
+}
+
+func TestTableRevert_RepeatsNoWriteWhoseResponseIsLost(t *testing.T) {
+	inParallelBubble(t, func(t *testing.T) {
+		a := newAccident(t)
+		a.list()
+		client, losses := a.client(), 0
+		dial := client.dial
+		client.dial = func(ctx context.Context, network, addr string) (net.Conn, error) {
+			conn, err := dial(ctx, network, addr)
+			return &lostResponse{Conn: conn, onLoss: func() bool {
+				if losses++; losses == 1 {
+					a.delete(ann) // The write has brought her row back.
+				}
+				return losses == 1
+			}}, err
+		}
+
+		left, err := execute(t.Context(), &tableRevertCmd{apiClient: client, File: "-"}, a.lines)
+
+		wantError(t, err, "has left 1 of the changes")
+		wantContains(t, "the left lines", leftKeys(t, left), ann+" deleted_later")
+		a.wantStock(map[string]int{bob: 1})
+	})
 }

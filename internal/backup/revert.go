@@ -4,6 +4,7 @@ import (
 	"context"
 	"encoding/json"
 	"fmt"
+	"slices"
 
 	"github.com/skshohagmiah/clusterkit/internal/adminclient"
 	"github.com/skshohagmiah/clusterkit/internal/backup/revert"
@@ -25,27 +26,54 @@ func Revert(
 			"or pass --by-value if this cluster was restored from that one", other, clusterID)
 	}
 	client.HeaderTimeout = adminclient.ImportTimeout
-	return revert.Run(ctx, input, revertedCluster{client: client}, options)
+	return revert.Run(ctx, input, &revertedCluster{client: client}, options)
 }
 
+// maxFailedWrites is how many requests with writes may fail in a row.
+const maxFailedWrites = 8
+
 // revertedCluster sends the requests of a revert. Its client is pinned.
-type revertedCluster struct{ client *adminclient.Batch }
+type revertedCluster struct {
+	client       *adminclient.Batch
+	failedWrites int
+}
 
-var _ revert.Cluster = revertedCluster{}
+var _ revert.Cluster = (*revertedCluster)(nil)
 
-func (c revertedCluster) ID() string { return c.client.ClusterID }
+func (c *revertedCluster) ID() string { return c.client.ClusterID }
 
-func (c revertedCluster) Revert(
+func (c *revertedCluster) Revert(
 	ctx context.Context, request *tablebackup.RevertRequest,
 ) (tablebackup.RevertResponse, error) {
 	var response struct {
 		Revert tablebackup.RevertResponse `json:"revert"`
 	}
-	err := c.client.Post(ctx, "backup", map[string]any{"store": topology.TableStore, "revert": request}, &response)
-	return response.Revert, err
+	body := map[string]any{"store": topology.TableStore, "revert": request}
+	if len(request.Writes) == 0 {
+		err := c.client.Post(ctx, "backup", body, &response)
+		return response.Revert, err
+	}
+	// Retry only judges the error, changes the node and pauses. Its second attempt sends nothing.
+	var failure error
+	err := c.client.Retry(ctx, func(ctx context.Context) error {
+		if failure != nil {
+			return nil
+		}
+		failure = c.client.Client.Post(ctx, "backup", body, &response)
+		return failure
+	})
+	if err != nil || failure == nil {
+		c.failedWrites = 0
+		return response.Revert, err
+	}
+	if c.failedWrites++; c.failedWrites == maxFailedWrites {
+		return tablebackup.RevertResponse{}, failure
+	}
+	conflicts := slices.Repeat([]tablebackup.WriteResult{{Conflict: true}}, len(request.Writes))
+	return tablebackup.RevertResponse{Results: conflicts}, nil
 }
 
-func (c revertedCluster) Changes(
+func (c *revertedCluster) Changes(
 	ctx context.Context, request tablebackup.ChangesRequest,
 ) (changes tablebackup.Changes, _ error) {
 	var page exportPage

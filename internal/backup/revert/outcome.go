@@ -39,10 +39,10 @@ var outcomeTexts = [...]struct{ name, explanation string }{
 	Rewritten: {"rewritten", "the row has the listed value, but from a later write. " +
 		"If that was a revert or a restore, pass --by-value"},
 	DeletedLater: {"deleted_later", "the row was written and deleted again, so it stays absent. " +
-		"If only a revert has done that, pass both --by-value and --unverified"},
+		"If only a revert has done that, list the changes again, and add the later lines of the row"},
 	Unverified: {"unverified", "nothing shows whether the row was written and deleted again, so it stays absent. " +
-		"List the changes again while the archiver runs, or give the archive with --archive. " +
-		"If that has a gap, --unverified brings the row back all the same"},
+		"If the archive has a gap since then, as after a split, only --unverified brings the row back. " +
+		"Otherwise give the archive with --archive, or list the changes again while the archiver runs"},
 	TransactionLeft: {"transaction_left", "another change of the transaction stays. " +
 		"If that cannot be resolved, --partial reverts this one alone"},
 	NewerLeft: {"newer_left", "a newer listed change of the row stays"},

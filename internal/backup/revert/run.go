@@ -23,8 +23,7 @@ type Options struct {
 	// alone can be ambiguous: if good writes have undone half of a transaction, it may look reverted to a second run,
 	// which then continues with older changes.
 	ByValue bool
-	// Unverified also brings back a deleted row if nothing shows whether it has had a later change. Together with
-	// ByValue, it does so even if a later write is known to have deleted the row.
+	// Unverified also brings back a deleted row if nothing shows whether it has had a later change.
 	Unverified bool
 	// Archive, unless it is empty, replaces the directory that the lines were listed from.
 	Archive string
@@ -44,11 +43,12 @@ type Options struct {
 // ErrLogsDenied means that the client may not read the cluster's logs.
 var ErrLogsDenied = errors.New("the client may not read the logs")
 
-// Cluster is the cluster to change. Its methods deliver a request at least once.
+// Cluster is the cluster to change.
 type Cluster interface {
 	// ID returns the cluster's ID.
 	ID() string
-	// Revert reads or writes rows.
+	// Revert reads or writes rows. It must not repeat a write, because a row may be absent again for another reason. If
+	// it cannot tell whether a write has succeeded, it reports a conflict.
 	Revert(context.Context, *tablebackup.RevertRequest) (tablebackup.RevertResponse, error)
 	// Changes reads the logs. If the error is ErrLogsDenied, the deleted rows are unverified.
 	Changes(context.Context, tablebackup.ChangesRequest) (tablebackup.Changes, error)
@@ -230,7 +230,7 @@ func (r *run) checkAbsence(row *row) (err error) {
 
 // unlessAccepted returns 0 if the options override a reason to keep a row absent, and otherwise that reason.
 func (o *Options) unlessAccepted(reason Outcome) Outcome {
-	if o.Unverified && (reason == Unverified || o.ByValue) {
+	if o.Unverified && reason == Unverified {
 		return 0
 	}
 	return reason

@@ -296,7 +296,7 @@ func TestRun_ExplainsEachOutcome(t *testing.T) {
 		{"x=7 !x=- x=5 x=-", Options{}, "", "deleted_later"},
 		{"x=7 !x=- x=5 x=-", Options{ByValue: true}, "", "deleted_later"},
 		{"x=7 !x=- x=5 x=-", Options{Unverified: true}, "", "deleted_later"},
-		{"x=7 !x=- x=5 x=-", Options{ByValue: true, Unverified: true}, "x=7", "reverted"},
+		{"x=7 !x=- x=5 x=-", Options{ByValue: true, Unverified: true}, "", "deleted_later"},
 		{"x=7 !x=- !x=5 !x=-", Options{}, "x=7", "reverted already_reverted already_reverted"},
 		{"x=7 !x=- !x=5 x=-", Options{ByValue: true}, "", "deleted_later already_reverted"},
 		{"x=7 !x=-,y=1 x=5 x=-", Options{}, "y=1", "deleted_later transaction_left"},
