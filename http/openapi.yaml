@@ -518,6 +518,8 @@ paths:
 
       An entry has a key, a value, a revision as a string, and a ttl such as "90s". A key or a string that is not UTF-8
       is also in key_base64 or value_base64. If JSON cannot show the value, the entry has a text or an error instead.
+      It has incomplete if the value lacks stored data, such as a field with the tag json:"-". A key with a TTL of its own
+      has ttl_setting, for which an update renews it.
 
       A node that does not declare the table lacks its Go type. It shows every stored field, even one with the tag
       json:"-", or else the stored bytes. It accepts a PUT only for strings and bytes.

@@ -39,6 +39,9 @@ type tableEntry struct {
 	Revision uint64             `json:"revision,string"`
 	TTL      string             `json:"ttl,omitempty"`
 	Error    *adminclient.Error `json:"error,omitempty"`
+	// Incomplete and TTLSetting are for "table import".
+	Incomplete bool   `json:"incomplete,omitempty"`
+	TTLSetting string `json:"ttl_setting,omitempty"`
 }
 
 // content returns the exact bytes of a string or []byte value. It returns false for any other value.

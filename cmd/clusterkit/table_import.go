@@ -27,7 +27,8 @@ func (*tableImportCmd) Help() string {
 		"would read.\n\nA TTL counts from the import, and \"0\" means never. A line without one gets the table's " +
 		"default. But a line of a scan, which has a revision, then never expires, like its original.\n\n" +
 		"The lines take effect in their order, up to the first invalid one. A key that already has the same value " +
-		"counts as done, so the command is safe to repeat. A key with another value is left and printed, and the " +
+		"counts as done, so you can repeat the command, which also brings back keys that were deleted since. " +
+		"A key with another value is left and printed, and the " +
 		"exit status is 3. So the first of two lines with one key wins, or the last with --overwrite. The import " +
 		"is not atomic."
 }

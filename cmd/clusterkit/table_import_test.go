@@ -10,7 +10,10 @@ import (
 	"testing"
 	"time"
 
+	"github.com/skshohagmiah/clusterkit"
+	"github.com/skshohagmiah/clusterkit/clustertest"
 	"github.com/skshohagmiah/clusterkit/replica"
+	"github.com/skshohagmiah/clusterkit/replica/lock"
 )
 
 // importText runs "table import" with a file that has the text.
@@ -86,4 +89,46 @@ func TestTableImport_ReportsWhatItLeaves(t *testing.T) {
 	n.importText(exitFailed, "line 1: ", n.notes.Name(), `{"key":"a","value":1}`)
 	n.importText(exitFailed, "too large", n.notes.Name(), `{"key":"a","value":"`+strings.Repeat("v", 1<<20+1)+`"}`)
 	n.importText(exitFailed, "base64", "files", `{"key":"a","value":"plain text"}`)
+}
+
+func TestTableImport_LosesNothingSilently(t *testing.T) {
+	type login struct {
+		Name string `json:"name"`
+		Hash string `json:"-"    cbor:"hash"`
+	}
+	inParallelBubble(t, func(t *testing.T) {
+		c := clustertest.NewCluster(t, 1, func(node *clusterkit.ClusterKit) [2]*replica.Table[login] {
+			lock.New(node, "locks")
+			return [2]*replica.Table[login]{
+				replica.New[login](node, "old", replica.Options{}), replica.New[login](node, "new", replica.Options{}),
+			}
+		})
+		old, imported, client := c.App(0)[0], c.App(0)[1], simulatedClient(t, c)
+		mustSucceed(t, old.Set(t.Context(), "ann", login{Name: "Ann"}, replica.WithTTL(time.Minute)))
+		mustSucceed(t, old.Set(t.Context(), "bob", login{Name: "Bob", Hash: "secret"}))
+		time.Sleep(50 * time.Second)
+		table := func(name string) tableClient {
+			return tableClient{apiClient: client, outputFlags: outputFlags{JSON: true}, Table: name}
+		}
+		lines := outputOf(t, &tableScanCmd{tableClient: table("old")})
+
+		_, err := execute(t.Context(), &tableImportCmd{tableClient: table("new")}, lines)
+		wantError(t, err, "line 2: its value lacks stored data")
+		_, err = execute(t.Context(), &tableImportCmd{tableClient: table("locks")}, `{"key":"job","value":{}}`)
+		wantError(t, err, "holds locks")
+
+		wantTTL := func(least, most time.Duration) {
+			t.Helper()
+			if entry, err := imported.GetEntry(t.Context(), "ann"); err != nil || entry.TTL < least || entry.TTL > most {
+				t.Errorf("got %+v, %v; want a TTL of %v to %v", entry, err, least, most)
+			}
+		}
+		wantTTL(9*time.Second, 11*time.Second)
+		_, err = imported.Update(t.Context(), "ann", func(l *login, _ *replica.KeyState) error {
+			l.Name = "Anne"
+			return nil
+		})
+		mustSucceed(t, err)
+		wantTTL(59*time.Second, time.Minute)
+	})
 }

@@ -377,6 +377,9 @@ func (t *Typed[V]) checkStoresExactly(body []byte, v V, data []byte) error {
 	return checkShown(t.jsonShape, body, shown)
 }
 
+// JSONCarries reports whether the result of ToJSON has all data of v. For example, it lacks a field with `json:"-"`.
+func (t *Typed[V]) JSONCarries(v *V) bool { return t.checkJSONCarries(v) == nil }
+
 func (t *Typed[V]) checkJSONCarries(current *V) (err error) {
 	body, err := t.ToJSON(*current)
 	if err != nil {

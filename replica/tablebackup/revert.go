@@ -104,15 +104,15 @@ func CheckRevertible(record *topology.Table) error {
 	case record.Options.StateMachine:
 		return fmt.Errorf("%q is a state machine, and has no rows to revert: restore an earlier state next to it "+
 			`with "clusterkit restore DIR --at TIME --table %s --as NEW_NAME"`, record.Name, record.Name)
-	case holdsLocks(record.Format):
+	case HoldsLocks(record.Format):
 		return fmt.Errorf("table %q holds locks, and an old row could give a lock to two holders: "+
 			"omit the changes of this table, because a lock passes on by itself", record.Name)
 	}
 	return nil
 }
 
-// holdsLocks recognizes the rows of package lock, even on a node that does not link it. A test there keeps this true.
-func holdsLocks(format topology.TableFormat) bool {
+// HoldsLocks recognizes the rows of package lock, even on a node that does not link it. A test there keeps this true.
+func HoldsLocks(format topology.TableFormat) bool {
 	paths := []string{"value.tickets[].expires", "value.tombstones[].expires", "value.token", "value.clock"}
 	for _, path := range paths {
 		if format.Kinds[path] == "" {

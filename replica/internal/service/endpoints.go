@@ -22,6 +22,7 @@ import (
 	"github.com/skshohagmiah/clusterkit/replica/internal/tablehttp"
 	"github.com/skshohagmiah/clusterkit/replica/internal/tablestate"
 	"github.com/skshohagmiah/clusterkit/replica/tableapi"
+	"github.com/skshohagmiah/clusterkit/replica/tablebackup"
 )
 
 var errNotStarted = fmt.Errorf("%w: the node is starting, or waits for a quorum: "+
@@ -146,10 +147,14 @@ func (s *Service) ServeKeys(w http.ResponseWriter, r *http.Request, name string)
 // ServeImport is like ServeKeys for POST /tables/{table}/import.
 func (s *Service) ServeImport(w http.ResponseWriter, r *http.Request, name string) error {
 	return s.serveTable(w, r, name, func(table *tablehttp.Table) {
-		if record := s.node.Topology().Table(name); record != nil {
-			table.ServeImport(w, r, record.Options.TTL)
-		} else {
+		switch record := s.node.Topology().Table(name); {
+		case record == nil:
 			tablehttp.WriteAPIError(w, errNotStarted) // The node's declaration is not recorded yet.
+		case tablebackup.HoldsLocks(record.Format):
+			tablehttp.WriteAPIError(w, fmt.Errorf("%w: table %q holds locks, and an imported row could give a lock to "+
+				"two holders: omit this table, because a lock passes on by itself", tableerr.ErrInvalid, name))
+		default:
+			table.ServeImport(w, r, record.Options.TTL)
 		}
 	})
 }

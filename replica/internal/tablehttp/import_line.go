@@ -23,8 +23,8 @@ type importLine struct {
 	key string
 	// value is the JSON form of the value, and exact is the content of value_base64. At least one is not nil.
 	value, exact []byte
-	// ttl is nil if the line has none.
-	ttl []byte
+	// ttl and ttlSetting are nil if the line has none.
+	ttl, ttlSetting []byte
 	// isListed means that the line has a revision, so it comes from a listing. The imported key gets a new one.
 	isListed bool
 }
@@ -44,7 +44,7 @@ type lineParser struct {
 
 // lineFields has the JSON of each field of a line, or nil.
 type lineFields struct {
-	key, keyBase64, value, valueBase64, ttl, revision jsontext.Value
+	key, keyBase64, value, valueBase64, ttl, ttlSetting, revision jsontext.Value
 }
 
 // parse parses a trimmed line that is not empty.
@@ -61,7 +61,8 @@ func (p *lineParser) parse(text []byte) (line importLine, _ error) {
 	key, exactKeyErr := exactField("key", fields.keyBase64, fields.key)
 	exact, exactErr := exactField("value", fields.valueBase64, fields.value)
 	ttl, ttlErr := stringField("ttl", fields.ttl)
-	if err := cmp.Or(keyErr, exactKeyErr, exactErr, ttlErr); err != nil {
+	ttlSetting, settingErr := stringField("ttl_setting", fields.ttlSetting)
+	if err := cmp.Or(keyErr, exactKeyErr, exactErr, ttlErr, settingErr); err != nil {
 		return line, err
 	}
 	if key == nil {
@@ -73,8 +74,10 @@ func (p *lineParser) parse(text []byte) (line importLine, _ error) {
 	case fields.value == nil && exact == nil:
 		return line, invalidLine(`it has no "value": add one, or scan without --keys-only`)
 	}
-	isListed := fields.revision != nil
-	return importLine{key: string(key), value: fields.value, exact: exact, ttl: ttl, isListed: isListed}, nil
+	return importLine{
+		key: string(key), value: fields.value, exact: exact, ttl: ttl, ttlSetting: ttlSetting,
+		isListed: fields.revision != nil,
+	}, nil
 }
 
 // readFields checks the syntax of a line, which includes that it is UTF-8 and repeats no name.
@@ -125,6 +128,11 @@ func (f *lineFields) named(name string) (*jsontext.Value, error) {
 		return &f.valueBase64, nil
 	case "ttl":
 		return &f.ttl, nil
+	case "ttl_setting":
+		return &f.ttlSetting, nil
+	case "incomplete":
+		return nil, invalidLine(`its value lacks stored data that JSON does not show, such as a field with json:"-": ` +
+			`move it with "clusterkit table copy" or with a backup, or accept the loss with "jq -c 'del(.incomplete)'"`)
 	case "revision":
 		return &f.revision, nil
 	case "text", "error":
@@ -206,7 +214,8 @@ func explainSyntax(text []byte, err error) error {
 //
 // The TTL of a hand-made line works as in a PUT. The entry of a listing instead describes a key that exists: without a
 // TTL it never expires, and otherwise the TTL is the time that it has left. Suppose that a session in a table with a
-// default of one hour has two seconds left. Its next Update must renew it for an hour, and not for two seconds.
+// default of one hour has two seconds left. Its next Update must renew it for an hour, and not for two seconds. For a
+// key with a TTL of its own, the listing has that in ttl_setting.
 func (l *importLine) expiry(defaultTTL time.Duration) (m protocol.Mutation, err error) {
 	if l.ttl == nil && !l.isListed {
 		return m, nil
@@ -216,6 +225,14 @@ func (l *importLine) expiry(defaultTTL time.Duration) (m protocol.Mutation, err 
 		if ttl, err = parseTTL(string(l.ttl)); err != nil {
 			return m, err
 		}
+	}
+	if l.ttlSetting != nil && ttl > 0 {
+		setting, err := parseTTL(string(l.ttlSetting))
+		if err == nil {
+			m.TTL, err = rawtable.TTLSetting(max(setting, ttl))
+		}
+		m.Remaining = ttl
+		return m, err
 	}
 	if l.isListed && ttl >= 0 && ttl <= defaultTTL && (ttl > 0 || defaultTTL == 0) {
 		return protocol.Mutation{TTL: cmp.Or(defaultTTL, protocol.NoTTL), InheritsTTL: true, Remaining: ttl}, nil

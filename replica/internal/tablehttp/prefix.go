@@ -49,6 +49,11 @@ type entryJSON struct {
 	Revision uint64     `json:"revision,string"`
 	TTL      string     `json:"ttl,omitempty"`
 	Error    *errorJSON `json:"error,omitempty"`
+
+	// Only the node's own API sets the rest, for an import. Incomplete means that Value lacks some stored data.
+	// TTLSetting is the key's own TTL, for which a later update renews it.
+	Incomplete bool   `json:"incomplete,omitempty"`
+	TTLSetting string `json:"ttl_setting,omitempty"`
 }
 
 // entryToJSON converts a record with a name for the request of ctx.
@@ -56,6 +61,9 @@ func (t *Table) entryToJSON(ctx context.Context, record *protocol.Record, withVa
 	document := entryJSON{Key: record.Name, Revision: record.Revision}
 	if record.Exists {
 		document.TTL = formatTTL(record.Remaining)
+	}
+	if setting := record.TTLSetting(); setting > 0 && isNodeAPI(ctx) {
+		document.TTLSetting = formatTTL(setting)
 	}
 	if !utf8.ValidString(record.Name) {
 		document.KeyBase64 = []byte(record.Name)
@@ -69,6 +77,7 @@ func (t *Table) entryToJSON(ctx context.Context, record *protocol.Record, withVa
 			document.ValueBase64 = []byte(text)
 		}
 		document.Value, err = value.toJSON()
+		document.Incomplete = err == nil && t.encodePlain == nil && isNodeAPI(ctx) && !value.isShownWhole()
 	}
 	if errors.Is(err, codec.ErrNoJSON) && isNodeAPI(ctx) {
 		document.Text = value.toText()

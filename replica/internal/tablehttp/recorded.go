@@ -65,6 +65,8 @@ func (v opaqueValue) toJSON() ([]byte, error) { return json.Marshal(append([]byt
 
 func (v opaqueValue) toText() string { return strconv.Quote(string(v.stored)) }
 
+func (opaqueValue) isShownWhole() bool { return true }
+
 func (opaqueValue) asString() string { return "" }
 
 // replace always fails, and says where the write can succeed.

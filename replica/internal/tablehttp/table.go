@@ -64,6 +64,8 @@ type jsonValue interface {
 	// toJSON and toText are as in codec.Typed.
 	toJSON() ([]byte, error)
 	toText() string
+	// isShownWhole reports whether the result of toJSON has all data of the value.
+	isShownWhole() bool
 	// asString returns the value if it is a string, and otherwise "".
 	asString() string
 	// replace returns the stored form of a JSON document that replaces the value.
@@ -81,6 +83,8 @@ type typedValue[V any] struct {
 func (v *typedValue[V]) toJSON() ([]byte, error) { return v.values.Codec.ToJSON(*v.current) }
 
 func (v *typedValue[V]) toText() string { return v.values.Codec.ToText(*v.current) }
+
+func (v *typedValue[V]) isShownWhole() bool { return v.values.Codec.JSONCarries(v.current) }
 
 func (v *typedValue[V]) asString() string {
 	text, _ := any(*v.current).(string)
