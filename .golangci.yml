@@ -122,6 +122,10 @@ linters:
       - linters: [forbidigo]
         text: "wall-clock:"
         path: ^internal/node/data_loss\.go
+      # An operator names the moments of a backup by the wall clock. An archive records each jump as a gap.
+      - linters: [forbidigo]
+        text: "wall-clock:"
+        path: ^internal/backup/
       # The first fencing tokens of a cluster. Only the time orders it after an earlier cluster.
       - linters: [forbidigo]
         text: "wall-clock:"

@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"crypto/tls"
 	"errors"
@@ -35,6 +36,15 @@ func (a apiClient) connect() adminclient.Client {
 		dial = (&net.Dialer{Timeout: dialTimeout}).DialContext
 	}
 	return adminclient.Client{Addr: a.Addr, Dial: dial, LoadCredentials: a.loadCredentials}
+}
+
+// addrFlag returns the value of --addr without a password, or "" if the flag is redundant.
+func (a apiClient) addrFlag() string {
+	text := a.Addr.String()
+	if text == cmp.Or(os.Getenv("CLUSTERKIT_ADDR"), "localhost:8080") {
+		return ""
+	}
+	return text
 }
 
 // batch is connect for a command that sends many idempotent requests.
@@ -83,8 +93,8 @@ func (f tlsFlags) usesSecret() bool {
 }
 
 // tlsConfig returns a configuration that verifies the node role in the server's certificate instead of its host name.
-// It returns nil without a secret or --ca. A user who has given a token or a certificate has chosen its role, so the secret makes
-// only other users operators.
+// It returns nil without a secret or --ca. A user who has given a token or a certificate has chosen its role, so the
+// secret makes only other users operators.
 func (a apiClient) tlsConfig() (*tls.Config, error) {
 	if (a.Cert == "") != (a.Key == "") || (a.Cert != "" && a.CA == "") {
 		return nil, errors.New("incomplete TLS flags: --cert and --key must be used together, and require --ca")

@@ -79,7 +79,7 @@ func (c *backupCmd) Run(e *env) error {
 	progress.clear()
 	switch {
 	case err != nil && e.ctx.Err() != nil:
-		return errors.New("the backup was interrupted, so its output cannot be restored: delete that, and back up again")
+		return errors.New("the backup was interrupted, so its output cannot be restored: back up again")
 	case err != nil && !errors.Is(err, backup.ErrIncomplete):
 		return err
 	}

@@ -53,7 +53,7 @@ func (c *verifyBackupCmd) Run(e *env) error {
 	contents, err := backup.Verify(e.ctx, input, progress.show)
 	progress.clear()
 	if err != nil {
-		return err
+		return orInterrupted(e, err)
 	}
 	document := backupDocument{
 		ClusterID: contents.Header.ClusterID, Created: contents.Header.Created, SHA256: contents.Checksum,

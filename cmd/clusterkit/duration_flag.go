@@ -28,7 +28,8 @@ func parseDuration(text string) (time.Duration, error) {
 	return duration.Parse(durationTerm.ReplaceAllStringFunc(strings.TrimSpace(text), func(term string) string {
 		parts := durationTerm.FindStringSubmatch(term)
 		amount, unit := parts[1], parts[2]
-		if weeks, err := strconv.ParseFloat(amount, 64); err == nil && (unit == "w" || unit == "week" || unit == "weeks") {
+		isWeeks := unit == "w" || unit == "week" || unit == "weeks"
+		if weeks, err := strconv.ParseFloat(amount, 64); err == nil && isWeeks {
 			return strconv.FormatFloat(7*weeks, 'f', -1, 64) + "d"
 		}
 		return amount + cmp.Or(unitsOfWords[unit], unit)

@@ -26,6 +26,7 @@ type restoreCmd struct {
 	Overwrite  bool     `help:"Replace tables that have keys, state machines that have had commands and a store that has been in use, and overwrite custom data. They lose what is not in the backup."`
 	Partial    bool     `help:"Also restore state machines that are incomplete in the backup. Their missing partitions start empty."`
 	OlderStore bool     `help:"With --at, replace the store with that of the last full backup. It loses every write since."`
+	ClusterID  string   `name:"cluster-id" placeholder:"ID" help:"Refuse to change any other cluster."`
 	Discard    bool     `help:"Give up an interrupted restore, and free the space of its tables. A half-loaded store still needs a restore. Takes no file."`
 }
 
@@ -38,7 +39,8 @@ func (*restoreCmd) Help() string {
 		"a Prune method. Without --table, " +
 		"it raises all fencing tokens, and skips settings that would weaken the cluster or block its writes. " +
 		`If it is interrupted, run the command that "clusterkit status" shows, or pass --discard, which does not take ` +
-		"back the settings and the custom data. Idempotency keys are not restored, so a retried call can take effect again.\n\n" +
+		"back the settings and the custom data. Idempotency keys are not restored, so a retried call can take " +
+		"effect again.\n\n" +
 		"Without --table, it also replaces every partition of a store, through Load. That needs the backup's number " +
 		"of partitions and its hash. The store refuses all calls until its replicas have the data. After an " +
 		"interruption it does so until this or another backup has been restored, even with --discard. " +
@@ -49,8 +51,9 @@ func (*restoreCmd) Help() string {
 		"With --at, the tables and state machines have no write that began after that time, by the archiver's clock, " +
 		"and every write that was acknowledged 2 s before it. In those 2 s, it can have a write and lack an earlier " +
 		"one of another partition. The settings and the custom data come from the last full backup. " +
-		"So does a store, which therefore needs --older-store. A machine gets a snapshot and then its later commands, so it needs exactly the " +
-		"archive's number of partitions. The directory TMPDIR needs room for the backup and the changed rows."
+		"So does a store, which therefore needs --older-store. A machine gets a snapshot and then its later " +
+		"commands, so it needs exactly the archive's number of partitions. " +
+		"The directory TMPDIR needs room for the backup and the changed rows."
 }
 
 // Run checks the backup against the cluster, restores it, and says what it has restored.
@@ -65,7 +68,7 @@ func (c *restoreCmd) Run(e *env) error {
 	defer progress.clear()
 	options := backup.RestoreOptions{
 		Tables: c.Table, As: c.As, Overwrite: c.Overwrite, Partial: c.Partial, OlderStore: c.OlderStore,
-		Path: repeatablePath(c.File), Now: e.now, Progress: progress.show,
+		Path: repeatablePath(c.File), ClusterID: c.ClusterID, Addr: c.addrFlag(), Now: e.now, Progress: progress.show,
 	}
 	var r *backup.Restoration
 	var err error
@@ -73,11 +76,10 @@ func (c *restoreCmd) Run(e *env) error {
 		r, err = c.prepareMoment(e, options)
 	} else {
 		input, closeInput, openErr := e.openBackup(c.File)
-		if openErr != nil {
-			return openErr
+		if err = openErr; err == nil {
+			defer closeInput()
+			r, err = backup.Prepare(e.ctx, c.batch(), input, options)
 		}
-		defer closeInput()
-		r, err = backup.Prepare(e.ctx, c.batch(), input, options)
 	}
 	if progress.clear(); err != nil && e.ctx.Err() != nil {
 		return errors.New("the restore was interrupted during its checks, so it has changed nothing")
@@ -109,7 +111,7 @@ func (c *restoreCmd) prepareMoment(e *env, options backup.RestoreOptions) (*back
 		return nil, err
 	}
 	// A command that is killed must have said which moment it meant.
-	safePrintf(e.stderr, "The moment is %s.\n", at.UTC().Format(time.RFC3339Nano))
+	safePrintf(e.stderr, "The moment is %s.\n", index.Resolve(at, c.Table).UTC().Format(time.RFC3339Nano))
 	options.IsTimeRelative = c.At.absolute.IsZero()
 	return backup.PrepareMoment(e.ctx, c.batch(), index, at, options)
 }
@@ -126,7 +128,8 @@ func repeatablePath(path string) string {
 
 // discard gives up the unfinished restore.
 func (c *restoreCmd) discard(e *env) error {
-	if c.File != "" || len(c.Table) > 0 || c.As != "" || c.At.isSet() || c.DryRun || c.Overwrite || c.Partial || c.OlderStore {
+	hasSelection := len(c.Table) > 0 || c.As != "" || c.At.isSet() || c.ClusterID != ""
+	if c.File != "" || hasSelection || c.DryRun || c.Overwrite || c.Partial || c.OlderStore {
 		return errors.New("--discard gives up the one unfinished restore: give no file, and none of its flags")
 	}
 	result, err := backup.Discard(e.ctx, c.batch())

@@ -36,7 +36,7 @@ func interruptRestore(t *testing.T, node *clusterkit.ClusterKit, command restore
 }
 
 // runAdvice runs the command at the end of an advice. Its words must need no quotes.
-func runAdvice(t *testing.T, client apiClient, advice string) {
+func runAdvice(t *testing.T, client apiClient, advice string) error {
 	t.Helper()
 	_, line, _ := strings.Cut(advice, "run clusterkit ")
 	parser, err := newParser(io.Discard, io.Discard)
@@ -46,7 +46,22 @@ func runAdvice(t *testing.T, client apiClient, advice string) {
 	command := parsed.Selected().Target.Interface().(restoreCmd)
 	command.apiClient = client
 	_, err = execute(t.Context(), &command, "")
-	mustSucceed(t, err)
+	return err
+}
+
+// A time just after the end of the archive stands for that end, and means a later moment once the archive has grown.
+func TestRestoreAt_PrintsTheMomentThatItRestores(t *testing.T) {
+	inParallelBubble(t, func(t *testing.T) {
+		d := newFollowedDepot(t, 1)
+		d.set("a", 1)
+		d.awaitArchive()
+		now := timeFlag{ago: new(time.Duration)}
+		command := restoreCmd{apiClient: d.client(), File: d.dir, At: now, Overwrite: true}
+
+		printed, advice := interruptRestore(t, d.Node(0), command)
+
+		wantContains(t, "the advice", advice, "--at "+strings.TrimSuffix(strings.Fields(printed)[3], ".")+" ")
+	})
 }
 
 func TestRestoreAt_RecordsTheCommandThatCompletesIt(t *testing.T) {
@@ -67,7 +82,12 @@ func TestRestoreAt_RecordsTheCommandThatCompletesIt(t *testing.T) {
 		_, err := execute(t.Context(), &command, "")
 		wantError(t, err, "--at "+moment+" --table stock --overwrite")
 
-		runAdvice(t, d.client(), advice)
+		other := newDepot(t, 1, depotPartitions)
+		other.set("a", 3)
+		wantError(t, runAdvice(t, other.client(), advice), "belongs to cluster")
+		other.wantStock(map[string]int{"a": 3})
+
+		mustSucceed(t, runAdvice(t, d.client(), advice))
 		d.wantStock(map[string]int{"a": 1})
 	})
 }
@@ -92,7 +112,7 @@ func TestRestoreAt_RepeatsNoRelativeTimeForAStore(t *testing.T) {
 		_, err := execute(t.Context(), &command, "")
 		wantError(t, err, "may mean another moment")
 
-		runAdvice(t, s.client(), advice)
+		mustSucceed(t, runAdvice(t, s.client(), advice))
 		s.wantRows(saved)
 	})
 }

@@ -119,7 +119,8 @@ func TestTableImport_LosesNothingSilently(t *testing.T) {
 
 		wantTTL := func(least, most time.Duration) {
 			t.Helper()
-			if entry, err := imported.GetEntry(t.Context(), "ann"); err != nil || entry.TTL < least || entry.TTL > most {
+			entry, err := imported.GetEntry(t.Context(), "ann")
+			if err != nil || entry.TTL < least || entry.TTL > most {
 				t.Errorf("got %+v, %v; want a TTL of %v to %v", entry, err, least, most)
 			}
 		}

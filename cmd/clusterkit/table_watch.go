@@ -42,7 +42,8 @@ func (c *tableWatchCmd) Run(e *env) error {
 	}
 	printer := &entryPrinter{tableWatchCmd: c, env: e}
 	for {
-		err := c.connect().StreamFrom(e.ctx, c.keysURL(query), printer.cursor, printer.handleHeader, printer.handleEvent)
+		u := c.keysURL(query)
+		err := c.connect().StreamFrom(e.ctx, u, printer.cursor, printer.handleHeader, printer.handleEvent)
 		switch {
 		case e.ctx.Err() != nil:
 			return nil // an interrupt is the normal way to stop

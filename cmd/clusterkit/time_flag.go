@@ -43,8 +43,8 @@ func (f *timeFlag) UnmarshalText(b []byte) error {
 		text, cause)
 }
 
-// timeLayouts has RFC 3339, and the forms in which date, journalctl, Git, PostgreSQL, HTTP and Go print a time. Z stands
-// for an offset, and fractions of a second are optional.
+// timeLayouts has RFC 3339, and the forms in which date, journalctl, Git, PostgreSQL, HTTP and Go print a time.
+// Z stands for an offset, and fractions of a second are optional.
 var timeLayouts = []string{
 	"2006-01-02T15:04:05Z", "2006-01-02T15:04Z", "2006-01-02 15:04:05Z", "2006-01-02 15:04Z",
 	"Mon 2006-01-02 15:04:05Z", "Mon Jan 2 15:04:05 2006Z", "Mon, 2 Jan 2006 15:04:05Z",

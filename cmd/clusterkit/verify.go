@@ -72,7 +72,8 @@ func (c *verifyCmd) verify(ctx context.Context, onProgress func(tableapi.VerifyR
 	}
 	defer func() { _ = resp.Body.Close() }()
 	if contentType := resp.Header.Get("Content-Type"); contentType != "application/x-ndjson" {
-		return tableapi.VerifyReport{}, adminclient.NotAPIError(resp.Request.URL, fmt.Sprintf("content type %q", contentType))
+		got := fmt.Sprintf("content type %q", contentType)
+		return tableapi.VerifyReport{}, adminclient.NotAPIError(resp.Request.URL, got)
 	}
 	idle := time.AfterFunc(adminclient.StreamIdleTimeout, func() { cancel(adminclient.ErrStreamIdle) })
 	defer idle.Stop()

@@ -45,6 +45,15 @@ func (a *Address) UnmarshalText(b []byte) error {
 	return nil
 }
 
+// String returns the address as the user has written it, but without a password.
+func (a Address) String() string {
+	u := *a.Base
+	if u.User = nil; a.IsSchemeOmitted {
+		return u.Host + u.Path
+	}
+	return u.String()
+}
+
 // IsAdvertisedBy reports whether a is the node's address in the topology.
 func (a *Address) IsAdvertisedBy(node api.NodeDocument) bool {
 	return CanonicalHost(node.IP) == CanonicalHost(a.Base.Host)

@@ -98,7 +98,7 @@ func (c Client) Open(ctx context.Context, path string, query url.Values) (*http.
 func (c Client) Send(
 	ctx context.Context, method string, u *url.URL, body io.Reader, header http.Header,
 ) (*http.Response, error) {
-	credentials, err := c.credentials()
+	credentials, err := c.credentials(ctx)
 	if err != nil {
 		return nil, err
 	}

@@ -1,12 +1,14 @@
 package adminclient
 
 import (
+	"context"
 	"crypto/tls"
 	"net/http"
 	"net/http/httptrace"
 	"slices"
 
 	"github.com/skshohagmiah/clusterkit/internal/auth/clientauth"
+	"github.com/skshohagmiah/clusterkit/internal/util/interrupt"
 )
 
 // Credentials say how a client and a node prove who they are. With the zero value, the client uses plain HTTP, and has
@@ -23,11 +25,11 @@ type Credentials struct {
 	TokenInClear bool
 }
 
-func (c Client) credentials() (Credentials, error) {
+func (c Client) credentials(ctx context.Context) (Credentials, error) {
 	if c.LoadCredentials == nil {
 		return Credentials{}, nil
 	}
-	return c.LoadCredentials()
+	return interrupt.Await(ctx, c.LoadCredentials) // The file of a token may be a pipe.
 }
 
 // doAuthenticated sends a request with the user's credentials. A user who has given a token or a certificate has

@@ -134,17 +134,33 @@ func readHeader(file io.Reader) (header Header, lines *recordScanner, err error)
 	}
 	lines = &recordScanner{lines: bufio.NewScanner(transform.NewReader(file, unicode.BOMOverride(transform.Nop)))}
 	lines.lines.Buffer(nil, maxLineBytes)
-	if !lines.scan() {
-		return header, nil, notBackup(cmp.Or(lines.err(), errNoRecord))
+	var firstErr error // Messages before the header may have braces too.
+	for records := 0; records < maxRecordsBeforeHeader && lines.scan(); records++ {
+		if header, err = parseHeader(lines.record); err == nil || bytes.HasPrefix(lines.record, headerStart) {
+			return header, lines, err
+		}
+		firstErr = cmp.Or(firstErr, err)
 	}
-	header, err = parseHeader(lines.record)
-	return header, lines, err
+	if firstErr == nil || errors.Is(lines.err(), errTextBeforeGzip) {
+		firstErr = notBackup(cmp.Or(lines.err(), errNoRecord))
+	}
+	return Header{}, nil, firstErr
 }
 
-// maxSkippedLines limits the lines in a row that have no record, so that another kind of file is refused quickly.
-const maxSkippedLines = 1000
+// These limits make Read refuse another kind of file quickly.
+const (
+	// maxSkippedLines limits the lines in a row that have no record.
+	maxSkippedLines = 1000
+	// maxRecordsBeforeHeader limits the messages with a brace at the start.
+	maxRecordsBeforeHeader = 20
+)
 
-var errNoRecord = errors.New("it does not begin with a line of JSON")
+var (
+	headerStart = []byte(`{"format":`)
+
+	errNoRecord       = errors.New("it does not begin with a line of JSON")
+	errTextBeforeGzip = errors.New("its compressed data follows lines of text, which you can remove with tail -n +N")
+)
 
 // recordScanner reads the JSON values of a file.
 type recordScanner struct {
@@ -152,6 +168,8 @@ type recordScanner struct {
 	// record is valid until the next scan. It is in the line with this number.
 	record []byte
 	line   int
+	// fault is an error other than that of lines.
+	fault error
 }
 
 // scan advances to the next record. It returns false after an error, at the end, or after maxSkippedLines.
@@ -161,6 +179,10 @@ func (s *recordScanner) scan() bool {
 			break
 		}
 		s.line++
+		if bytes.HasPrefix(s.lines.Bytes(), []byte(gzipMagic)) {
+			s.fault = fmt.Errorf("%w, where N is %d", errTextBeforeGzip, s.line)
+			break
+		}
 		if start := bytes.IndexByte(s.lines.Bytes(), '{'); start >= 0 {
 			s.record = bytes.TrimRight(s.lines.Bytes()[start:], "\r") // Each terminal on the way has added one.
 			return true
@@ -169,7 +191,7 @@ func (s *recordScanner) scan() bool {
 	return false
 }
 
-func (s *recordScanner) err() error { return s.lines.Err() }
+func (s *recordScanner) err() error { return cmp.Or(s.fault, s.lines.Err()) }
 
 // gzipMagic begins every gzip file, and no JSON text.
 const gzipMagic = "\x1f\x8b"
@@ -184,7 +206,19 @@ func decompress(file io.Reader) (io.Reader, error) {
 	if string(start) != gzipMagic {
 		return buffered, nil
 	}
-	return gzip.NewReader(buffered)
+	unpacked, err := gzip.NewReader(buffered)
+	return io.MultiReader(gzipUntilText{unpacked}, buffered), err
+}
+
+// gzipUntilText ends where something else follows the compressed data. The first ten bytes of that are lost.
+type gzipUntilText struct{ unpacked *gzip.Reader }
+
+func (r gzipUntilText) Read(b []byte) (int, error) {
+	n, err := r.unpacked.Read(b)
+	if errors.Is(err, gzip.ErrHeader) {
+		err = io.EOF
+	}
+	return n, err
 }
 
 func parseHeader(data []byte) (Header, error) {
@@ -250,18 +284,24 @@ func checkEnd(lines *recordScanner, want, found trailer) error {
 	if found.SHA256 != want.SHA256 {
 		return damaged("its checksum does not match")
 	}
-	for last := lines.line; lines.scan(); {
-		if bytes.HasPrefix(lines.record, []byte(`{"format":`)) {
+	for lines.lines.Scan() {
+		if !isMessage(lines.lines.Bytes()) {
 			return fmt.Errorf(`%w: the first is intact and ends with line %d: split the file there, `+
-				`and write each backup with > instead of >>`, errSeveralBackups, last)
+				`and write each backup with > instead of >>`, errSeveralBackups, lines.line)
 		}
 	}
-	// gzip has a checksum of its own at the very end. ErrHeader means that text follows that.
-	if err := lines.err(); err != nil && !errors.Is(err, gzip.ErrHeader) {
+	if err := lines.err(); err != nil { // gzip has a checksum of its own at the very end.
 		return fmt.Errorf("%w: it is intact up to its trailer, but the end of the file is unreadable (%w): "+
 			"if it is compressed, unpack it with gzip -dc", ErrDamaged, err)
 	}
 	return nil
+}
+
+// isMessage reports whether a line after the trailer is text, and is not the header of another backup. A backup that
+// is compressed or in UTF-16 has zero bytes.
+func isMessage(line []byte) bool {
+	isHeader := bytes.Contains(line, []byte(`"cluster_id":`)) && bytes.Contains(line, []byte(`"settings":`))
+	return !isHeader && bytes.IndexByte(line, 0) < 0
 }
 
 func damaged(format string, args ...any) error {

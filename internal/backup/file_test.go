@@ -105,6 +105,7 @@ func TestRead_TakesAFileAsPeopleSaveIt(t *testing.T) {
 		"last line after gzip": compress(t, file) + lastLine,
 		"empty lines":          "\n" + file + "\n\n",
 		"first line":           "If you don't see a command prompt, try pressing enter.\n" + file,
+		"first line of JSON":   `{"level":"info"}` + "\nW0104 v1.Pod{} is old\n" + file,
 		"progress in a log":    header + "\nexported 1.0 MiB in 5s\n" + rest,
 		"progress on a screen": header + "\r\n\rexported 1.0 MiB in 1s" + rest,
 		"two terminals":        strings.ReplaceAll(file, "\n", "\r\r\n"),
@@ -120,11 +121,23 @@ func TestRead_TakesAFileAsPeopleSaveIt(t *testing.T) {
 
 func TestRead_RefusesToChooseBetweenTwoBackups(t *testing.T) {
 	file := encodeBackup(t, sampleChunks)
-	for _, between := range []string{"", "a message\n", "{}\n"} {
-		_, _, err := decodeBackup(t, file+between+file)
-		if !errors.Is(err, errSeveralBackups) || !strings.Contains(err.Error(), "ends with line 5") {
-			t.Errorf("got %v, want errSeveralBackups with the end of the first", err)
+	forms := []string{file, compress(t, file), strings.Join(strings.Split(file, ""), "\x00")}
+	for _, between := range []string{"", "done\n", "{}\n", strings.Repeat("a message\n", 2*maxSkippedLines)} {
+		for _, first := range forms[:2] {
+			for i, second := range forms {
+				_, _, err := decodeBackup(t, first+between+second)
+				if !errors.Is(err, errSeveralBackups) || !strings.Contains(err.Error(), "ends with line 5") {
+					t.Errorf("%.9q, %.9q and form %d: got %v, want errSeveralBackups", first, between, i, err)
+				}
+			}
 		}
+	}
+}
+
+func TestRead_NamesTheTextBeforeACompressedBackup(t *testing.T) {
+	_, _, err := decodeBackup(t, "Defaulted container\n"+compress(t, encodeBackup(t, sampleChunks)))
+	if !errors.Is(err, errTextBeforeGzip) || !strings.Contains(err.Error(), "N is 2") {
+		t.Errorf("got %v, want errTextBeforeGzip with the first line to keep", err)
 	}
 }
 

@@ -27,6 +27,8 @@ const (
 	// roundRetryInterval is the pause after a failure. It is short, because a restarted node has only its newest
 	// entries, and keeps no others until it hears of the archiver.
 	roundRetryInterval = 200 * time.Millisecond
+	// appendRetryInterval is the pause after a failed write, as to a full disk. Each attempt fetches the backlog again.
+	appendRetryInterval = 5 * time.Second
 	// firstRoundTimeout is how long a round waits before it asks another node. It exceeds what a failover costs a
 	// round. Later attempts get responseTimeout.
 	firstRoundTimeout = 3 * time.Second
@@ -40,6 +42,8 @@ const (
 	// maxClockOffset is the difference from a node's clock that gets a warning.
 	maxClockOffset = archive.MaxLoss
 )
+
+var errAppend = errors.New("write to the archive")
 
 // archiver is the state of "clusterkit backup --follow". Only its export runs concurrently with it.
 type archiver struct {
@@ -149,6 +153,9 @@ func (a *archiver) runRound(ctx context.Context) time.Duration {
 	switch {
 	case ctx.Err() != nil:
 		return 0
+	case errors.Is(err, errAppend):
+		a.reportFailure(err)
+		return appendRetryInterval
 	case err != nil:
 		a.reportFailure(err)
 		return roundRetryInterval
@@ -194,7 +201,7 @@ func (a *archiver) storeRound(ctx context.Context) (round archive.Round, hasMore
 	wasInGap := state.Origin == ""
 	gaps, err := a.writer.Append(&round)
 	if err != nil {
-		return round, false, fmt.Errorf("write to the archive: %w", err)
+		return round, false, fmt.Errorf("%w: %w", errAppend, err)
 	}
 	a.lastEnd, a.lastEndElapsed = end, ended
 	a.pace.add(round.Pages)

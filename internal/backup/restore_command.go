@@ -9,7 +9,7 @@ import (
 )
 
 // commandLine returns the command that makes this restore, for a POSIX shell. moment is nil for a single backup. The
-// command has no flags for the address and the credentials.
+// command has no credentials. It names the cluster, because another shell may have the address of another one.
 func (o RestoreOptions) commandLine(moment *archive.Moment) string {
 	words := []string{"clusterkit", "restore", quote(o.Path)}
 	if moment != nil {
@@ -35,6 +35,8 @@ func (o RestoreOptions) commandLine(moment *archive.Moment) string {
 	if o.OlderStore {
 		words = append(words, "--older-store")
 	}
+	add("--cluster-id", o.ClusterID)
+	add("--addr", o.Addr)
 	return strings.Join(words, " ")
 }
 

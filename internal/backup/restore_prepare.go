@@ -37,6 +37,10 @@ type RestoreOptions struct {
 	IsTimeRelative bool
 	// Path is the absolute path of the backup or the archive, or "-". It is for errors, and for the recorded command.
 	Path string
+	// ClusterID, unless it is empty, is the only cluster that the restore may change.
+	ClusterID string
+	// Addr, unless it is empty, is the --addr of the recorded command.
+	Addr string
 	// Now is the wall clock. Default: time.Now.
 	Now      func() time.Time
 	Progress Progress
@@ -81,9 +85,15 @@ func Prepare(
 func prepare(
 	ctx context.Context, client *adminclient.Batch, input io.Reader, moment *archive.Moment, options RestoreOptions,
 ) (*Restoration, error) {
-	if _, err := client.PinCluster(ctx); err != nil {
+	clusterID, err := client.PinCluster(ctx)
+	if err != nil {
 		return nil, err
 	}
+	if options.ClusterID != "" && options.ClusterID != clusterID {
+		return nil, fmt.Errorf("the restore is for cluster %s, and %s belongs to cluster %s: "+
+			"set --addr to a node of the first", options.ClusterID, client.Addr.Base.Host, clusterID)
+	}
+	options.ClusterID = clusterID
 	if options.Now == nil {
 		options.Now = time.Now
 	}
@@ -91,7 +101,7 @@ func prepare(
 		Moment: moment, client: client, options: options, command: options.commandLine(moment),
 		equalKeys: make(map[string]bool),
 	}
-	err := r.verify(ctx, input)
+	err = r.verify(ctx, input)
 	if err == nil {
 		err = r.makePlan()
 	}
@@ -197,8 +207,8 @@ func (r *Restoration) check(ctx context.Context) error {
 	return r.checkMetadata(ctx)
 }
 
-// checkUnfinished sets r.recordedCommand, and adds a note if the cluster has an unfinished restore. The node has checked
-// that it is the same one, except that any backup may follow one that has left a store half loaded.
+// checkUnfinished sets r.recordedCommand, and adds a note if the cluster has an unfinished restore. The node has
+// checked that it is the same one, except that any backup may follow one that has left a store half loaded.
 func (r *Restoration) checkUnfinished(ctx context.Context) error {
 	if len(r.Plan.Tables) == 0 && !r.HasStore() {
 		return nil

@@ -8,11 +8,11 @@ import (
 	"strings"
 	"testing"
 	"testing/iotest"
-	"testing/synctest"
 	"time"
 
 	"golang.org/x/text/encoding/unicode"
 
+	"github.com/skshohagmiah/clusterkit/internal/testutil/bubble"
 	"github.com/skshohagmiah/clusterkit/replica/tableapi"
 )
 
@@ -85,7 +85,7 @@ func TestRun_NamesTheLineThatItCannotRead(t *testing.T) {
 }
 
 func TestRun_SendsSlowInputAndStopsWhileItWaits(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		input, output := io.Pipe()
 		defer output.Close()
 		go func() { _, _ = io.WriteString(output, "first\nsec") }()

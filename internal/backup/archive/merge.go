@@ -97,6 +97,15 @@ func (x *Index) Moment(ctx context.Context, at time.Time, selected []string) (_ 
 	return m, nil
 }
 
+// Resolve returns the Time that the Moment for the same arguments has. Unlike that, it is quick.
+func (x *Index) Resolve(at time.Time, selected []string) time.Time {
+	timeline := x.Timeline(selected...)
+	if _, err := timeline.find(at); err != nil {
+		return timeline.endMeantBy(at)
+	}
+	return at
+}
+
 // Close removes the temporary files.
 func (m *Moment) Close() { m.changes.close() }
 

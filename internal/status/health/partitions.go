@@ -252,7 +252,8 @@ func unfinishedRestore(t *topology.Topology) []public.Problem {
 		return []public.Problem{{
 			Kind: public.ProblemUnfinishedRestore, Severity: public.SeverityCritical,
 			Message: "a restore is unfinished, so the store refuses all reads and writes",
-			Advice:  "stop a node whose database fails or hangs; if the restore was interrupted, " + t.Restore.Repetition(),
+			Advice: "stop a node whose database fails or hangs; if the restore was interrupted, " +
+				t.Restore.Repetition(),
 		}}
 	}
 	return []public.Problem{{

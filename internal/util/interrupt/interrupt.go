@@ -1,4 +1,4 @@
-// Package interrupt lets Ctrl-C end a command that waits in a call without a context, such as a write to a stalled pipe.
+// Package interrupt lets Ctrl-C end a command that waits in a call without a context, such as a write to a full pipe.
 //
 // An abandoned call goes on in its goroutine, and may use its buffer, so the process should exit soon afterwards.
 package interrupt

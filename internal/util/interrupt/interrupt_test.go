@@ -11,7 +11,7 @@ import (
 func TestFile_EndsTheWaitForAStalledPipe(t *testing.T) {
 	t.Parallel()
 	for name, call := range map[string]func(ctx context.Context, r, w *os.File) (int, error){
-		"read":  func(ctx context.Context, r, _ *os.File) (int, error) { return NewFile(ctx, r).Read(make([]byte, 1)) },
+		"read": func(ctx context.Context, r, _ *os.File) (int, error) { return NewFile(ctx, r).Read(make([]byte, 1)) },
 		"write": func(ctx context.Context, _, w *os.File) (int, error) {
 			return NewFile(ctx, w).Write(make([]byte, 16<<20))
 		},

@@ -9,6 +9,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/skshohagmiah/clusterkit/internal/testutil/bubble"
 	"github.com/skshohagmiah/clusterkit/internal/topology"
 	"github.com/skshohagmiah/clusterkit/internal/util/wakeup"
 	"github.com/skshohagmiah/clusterkit/replica/internal/protocol"
@@ -99,7 +100,7 @@ func TestReadRound_AsksEachNodeOnce(t *testing.T) {
 			old: "b", pages: 900, requests: map[string]int{"a": 1, "b": 301, "c": 1, "d": 1}, took: 11 * roundTrip,
 		},
 	} {
-		synctest.Test(t, func(t *testing.T) {
+		bubble.Test(t, func(t *testing.T) {
 			c := newFakeCluster(partitions)
 			c.old, c.hanging, c.backlogged = test.old, test.hanging, test.backlogged
 			tasks := wakeup.NewTaskGroup(context.Canceled)
