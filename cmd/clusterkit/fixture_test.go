@@ -248,7 +248,8 @@ func (r fixtureReader) checkBackup() {
 func (r fixtureReader) restore(flags ...string) {
 	args := []string{"restore", filepath.Join(r.dir, fixtureBackupFile)}
 	if !r.record.At.IsZero() {
-		args = []string{"restore", filepath.Join(r.dir, fixtureArchiveDir), "--at", r.record.At.Format(time.RFC3339)}
+		at := r.record.At.Format(time.RFC3339)
+		args = []string{"restore", filepath.Join(r.dir, fixtureArchiveDir), "--at", at, "--older-store"}
 	}
 	_, err := r.runCLI(r.t.Context(), r.dial, append(args, flags...)...)
 	r.must(err)

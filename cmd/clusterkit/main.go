@@ -41,7 +41,7 @@ type exitError struct {
 
 func main() {
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
-	context.AfterFunc(ctx, stop) // A second signal ends the process at once.
+	context.AfterFunc(ctx, stop) // A second signal ends the process immediately.
 	code := run(ctx, os.Args[1:], interrupt.NewFile(ctx, os.Stdout), os.Stderr)
 	stop()
 	os.Exit(code)

@@ -21,7 +21,7 @@ func interruptRestore(t *testing.T, node *clusterkit.ClusterKit, command restore
 	var output lockedText
 	dial := command.dial
 	command.dial = func(dialCtx context.Context, network, addr string) (net.Conn, error) {
-		time.Sleep(100 * time.Millisecond) // The node learns of the last request meanwhile.
+		time.Sleep(100 * time.Millisecond) // The node learns of the last request in the meantime.
 		if problems := node.Health().Find(topology.ProblemUnfinishedRestore); len(problems) > 0 && advice == "" {
 			printed, advice = output.String(), problems[0].Advice
 			cancel()

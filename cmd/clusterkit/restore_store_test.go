@@ -355,7 +355,7 @@ func TestRestore_HasTablesAndAStoreTogetherOrOnlyTables(t *testing.T) {
 
 		mustSucceed(t, s.App(0).stock.Set(t.Context(), "apples", 1))
 		_, _, interrupt := duringLoad(s, file, true)
-		wantContains(t, "restore", fmt.Sprint(interrupt()), "run the same command again")
+		wantContains(t, "restore", fmt.Sprint(interrupt()), "run clusterkit restore - --overwrite")
 		wantApples(1)
 		s.wantRefusals(rows)
 		s.mustRestore(file, restoreCmd{Overwrite: true})

@@ -298,10 +298,12 @@ func checkEnd(lines *recordScanner, want, found trailer) error {
 }
 
 // isMessage reports whether a line after the trailer is text, and is not the header of another backup. A backup that
-// is compressed or in UTF-16 has zero bytes.
+// is compressed or in UTF-16 has zero bytes between others. One in UTF-8 that is read as UTF-16 is one long word.
 func isMessage(line []byte) bool {
 	isHeader := bytes.Contains(line, []byte(`"cluster_id":`)) && bytes.Contains(line, []byte(`"settings":`))
-	return !isHeader && bytes.IndexByte(line, 0) < 0
+	const maxWordBytes = 200
+	line = bytes.Trim(line, "\x00") // A tape or a tar file is padded.
+	return !isHeader && bytes.IndexByte(line, 0) < 0 && (len(line) <= maxWordBytes || bytes.IndexByte(line, ' ') >= 0)
 }
 
 func damaged(format string, args ...any) error {

@@ -103,6 +103,7 @@ func TestRead_TakesAFileAsPeopleSaveIt(t *testing.T) {
 		"last line":            file + lastLine,
 		"last line of JSON":    file + `{"level":"info"}` + "\n",
 		"last line after gzip": compress(t, file) + lastLine,
+		"padding":              file + strings.Repeat("\x00", 1024),
 		"empty lines":          "\n" + file + "\n\n",
 		"first line":           "If you don't see a command prompt, try pressing enter.\n" + file,
 		"first line of JSON":   `{"level":"info"}` + "\nW0104 v1.Pod{} is old\n" + file,
@@ -121,9 +122,9 @@ func TestRead_TakesAFileAsPeopleSaveIt(t *testing.T) {
 
 func TestRead_RefusesToChooseBetweenTwoBackups(t *testing.T) {
 	file := encodeBackup(t, sampleChunks)
-	forms := []string{file, compress(t, file), strings.Join(strings.Split(file, ""), "\x00")}
+	forms := []string{file, compress(t, file), "\xff\xfe" + strings.Join(strings.Split(file, ""), "\x00") + "\x00"}
 	for _, between := range []string{"", "done\n", "{}\n", strings.Repeat("a message\n", 2*maxSkippedLines)} {
-		for _, first := range forms[:2] {
+		for _, first := range forms {
 			for i, second := range forms {
 				_, _, err := decodeBackup(t, first+between+second)
 				if !errors.Is(err, errSeveralBackups) || !strings.Contains(err.Error(), "ends with line 5") {

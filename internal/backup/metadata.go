@@ -143,12 +143,11 @@ func (r *Restoration) writeSettings(ctx context.Context) error {
 		adminclient.Result
 		Settings api.SettingsDocument `json:"settings"`
 	}
-	// A cluster's tokens can be ahead of the clock. Counting the time since lets a later restore of the same backup
-	// exceed the tokens of this one, too. A revision is a nanosecond.
-	elapsed := max(r.options.Now().Sub(r.tokenTime), 0)
+	// Tokens that are ahead of the clock stay as far ahead, so that a later restore of the same backup exceeds the
+	// tokens of this one too. A revision is a nanosecond.
 	revision := header.Revision
-	if revision > 0 {
-		revision += uint64(elapsed) //#nosec G115 -- it is not negative
+	if at := r.tokenTime; !at.IsZero() && revision > uint64(at.UnixNano()) { //#nosec G115 -- it is after 1970
+		revision += uint64(max(r.options.Now().Sub(at), 0)) //#nosec G115 -- it is not negative
 	}
 	request := map[string]any{"settings": header.Settings, "revision": revision}
 	if err := r.client.Post(ctx, "backup/begin", request, &begun); err != nil {

@@ -5,10 +5,12 @@ import (
 	"encoding/json"
 	"fmt"
 	"slices"
+	"time"
 
 	"github.com/skshohagmiah/clusterkit/internal/adminclient"
 	"github.com/skshohagmiah/clusterkit/internal/backup/revert"
 	"github.com/skshohagmiah/clusterkit/internal/topology"
+	"github.com/skshohagmiah/clusterkit/internal/util/wakeup"
 	"github.com/skshohagmiah/clusterkit/internal/version"
 	"github.com/skshohagmiah/clusterkit/replica/tablebackup"
 )
@@ -29,8 +31,13 @@ func Revert(
 	return revert.Run(ctx, input, &revertedCluster{client: client}, options)
 }
 
-// maxFailedWrites is how many requests with writes may fail in a row.
-const maxFailedWrites = 8
+const (
+	// maxFailedWrites is how many requests with writes may fail in a row.
+	maxFailedWrites = 8
+	// minWritePause and maxWritePause bound the pause after such a request.
+	minWritePause = 50 * time.Millisecond
+	maxWritePause = time.Second
+)
 
 // revertedCluster sends the requests of a revert. Its client is pinned.
 type revertedCluster struct {
@@ -67,6 +74,9 @@ func (c *revertedCluster) Revert(
 		return response.Revert, err
 	}
 	if c.failedWrites++; c.failedWrites == maxFailedWrites {
+		return tablebackup.RevertResponse{}, failure
+	}
+	if !wakeup.Sleep(ctx, wakeup.Backoff(c.failedWrites, minWritePause, maxWritePause)) {
 		return tablebackup.RevertResponse{}, failure
 	}
 	conflicts := slices.Repeat([]tablebackup.WriteResult{{Conflict: true}}, len(request.Writes))

@@ -377,8 +377,25 @@ func (t *Typed[V]) checkStoresExactly(body []byte, v V, data []byte) error {
 	return checkShown(t.jsonShape, body, shown)
 }
 
-// JSONCarries reports whether the result of ToJSON has all data of v. For example, it lacks a field with `json:"-"`.
-func (t *Typed[V]) JSONCarries(v *V) bool { return t.checkJSONCarries(v) == nil }
+// JSONCarries reports whether the result of ToJSON has all data in stored, whose value is v. For example, it lacks a
+// field with `json:"-"`, and one that only another build declares.
+func (t *Typed[V]) JSONCarries(stored []byte, v *V) bool {
+	if t.checkJSONCarries(v) != nil {
+		return false
+	}
+	if t.codec == (protoCodec{}) {
+		return !hasUnknownFields(any(*v).(proto.Message).ProtoReflect())
+	}
+	known, err := t.Encode(*v)
+	if err != nil || bytes.Equal(known, stored) {
+		return err == nil
+	}
+	if t.shape != nil {
+		return !t.format.hasUnknown(t.shape, stored, known)
+	}
+	withUnknown, err := t.mergeCustom(stored, known, known)
+	return err == nil && bytes.Equal(withUnknown, known)
+}
 
 func (t *Typed[V]) checkJSONCarries(current *V) (err error) {
 	body, err := t.ToJSON(*current)

@@ -5,7 +5,7 @@ import (
 	"time"
 )
 
-func TestParse_TakesDaysBesideTheUnitsOfGo(t *testing.T) {
+func TestParse_TakesDaysAndTheUnitsOfGo(t *testing.T) {
 	t.Parallel()
 	const day = 24 * time.Hour
 	for text, want := range map[string]time.Duration{

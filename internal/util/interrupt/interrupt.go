@@ -1,6 +1,6 @@
 // Package interrupt lets Ctrl-C end a command that waits in a call without a context, such as a write to a full pipe.
 //
-// An abandoned call goes on in its goroutine, and may use its buffer, so the process should exit soon afterwards.
+// An abandoned call continues in its goroutine, and may use its buffer, so the process should exit soon afterwards.
 package interrupt
 
 import (
@@ -40,7 +40,7 @@ func Await[T any](ctx context.Context, call func() (T, error)) (zero T, _ error)
 type File struct {
 	ctx  context.Context
 	file *os.File
-	// isAbandoned makes all writes after an abandoned one fail at once.
+	// isAbandoned makes all writes after an abandoned one fail immediately.
 	isAbandoned atomic.Bool
 }
 

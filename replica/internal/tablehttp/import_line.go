@@ -131,7 +131,8 @@ func (f *lineFields) named(name string) (*jsontext.Value, error) {
 	case "ttl_setting":
 		return &f.ttlSetting, nil
 	case "incomplete":
-		return nil, invalidLine(`its value lacks stored data that JSON does not show, such as a field with json:"-": ` +
+		return nil, invalidLine(`its value lacks stored data that JSON does not show, such as a field with json:"-", ` +
+			`a field of another build, or the Go type in an interface: ` +
 			`move it with "clusterkit table copy" or with a backup, or accept the loss with "jq -c 'del(.incomplete)'"`)
 	case "revision":
 		return &f.revision, nil

@@ -84,7 +84,7 @@ func (v *typedValue[V]) toJSON() ([]byte, error) { return v.values.Codec.ToJSON(
 
 func (v *typedValue[V]) toText() string { return v.values.Codec.ToText(*v.current) }
 
-func (v *typedValue[V]) isShownWhole() bool { return v.values.Codec.JSONCarries(v.current) }
+func (v *typedValue[V]) isShownWhole() bool { return v.values.Codec.JSONCarries(v.stored, v.current) }
 
 func (v *typedValue[V]) asString() string {
 	text, _ := any(*v.current).(string)
