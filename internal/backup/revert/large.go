@@ -1,6 +1,8 @@
 package revert
 
 import (
+	"bytes"
+	"cmp"
 	"context"
 	"math"
 	"slices"
@@ -76,44 +78,47 @@ func (t *largeTag) sortByRow(ctx context.Context) error {
 	return nil
 }
 
-// join gives the rows of a transaction one group. The lowest node becomes the root, which keeps the trees flat,
-// because nodes are hashes.
+// join gives the rows of a transaction one group. The node with the lowest hash becomes the root, which keeps the trees
+// flat.
 func (t *largeTag) join(changes []*change) (err error) {
 	if len(changes) == 1 {
 		return nil
 	}
-	roots := make([]uint64, len(changes))
+	roots := make([]key, len(changes))
 	for i, c := range changes {
-		if roots[i], err = t.groupOf(c.row()); err != nil {
+		if roots[i], err = t.rootOf(c.row()); err != nil {
 			return err
 		}
 	}
-	slices.Sort(roots)
-	for _, root := range slices.Compact(roots)[1:] {
-		if err := t.store.set(spaceParents.key().number(root), &roots[0]); err != nil {
+	lowest := slices.MinFunc(roots, func(a, b key) int { return cmp.Compare(xxhash.Sum64(a), xxhash.Sum64(b)) })
+	for _, root := range roots {
+		if bytes.Equal(root, lowest) {
+			continue
+		}
+		if err := t.store.sorted.Set(root, lowest); err != nil {
 			return err
 		}
 	}
 	return nil
 }
 
-// groupOf returns the root of a row's node, which is not 0. If two rows have the same hash, that only joins their
-// groups.
-func (t *largeTag) groupOf(row rowID) (uint64, error) {
-	path := []uint64{xxhash.Sum64(key{}.row(row)) | 1}
+// rootOf returns the root of a row's node. The nodes are in the order of the rows, so sortByGroup reads each block of
+// the store only once.
+func (t *largeTag) rootOf(row rowID) (key, error) {
+	path := []key{spaceParents.key().row(row)}
 	for {
-		parent, err := t.store.get[uint64](spaceParents.key().number(path[len(path)-1]))
+		parent, err := t.store.sorted.Get(path[len(path)-1])
 		if err != nil {
-			return 0, err
-		} else if parent == 0 {
+			return nil, err
+		} else if parent == nil {
 			break
 		}
 		path = append(path, parent)
 	}
 	root := path[len(path)-1]
 	for _, node := range path[:max(len(path)-2, 0)] {
-		if err := t.store.set(spaceParents.key().number(node), &root); err != nil {
-			return 0, err
+		if err := t.store.sorted.Set(node, root); err != nil {
+			return nil, err
 		}
 	}
 	return root, nil
@@ -280,11 +285,13 @@ func (t *largeTag) extendTo(ctx context.Context, changes []*change) (err error) 
 
 func (t *largeTag) sortByGroup(ctx context.Context) error {
 	var group uint64
-	return t.eachByRow(ctx, func(c *change, isOldest bool) (err error) {
+	return t.eachByRow(ctx, func(c *change, isOldest bool) error {
 		if isOldest {
-			if group, err = t.groupOf(c.row()); err != nil {
+			root, err := t.rootOf(c.row())
+			if err != nil {
 				return err
 			}
+			group = xxhash.Sum64(root) | 1 // If two roots have the same hash, that only joins their groups.
 		}
 		c.Group = group
 		return t.store.set(t.byGroup.number(group).descending(c.Revision).row(c.row()), c)

@@ -33,7 +33,7 @@ const (
 	spaceByGroup
 	// spaceRows has a rowRecord for each row.
 	spaceRows
-	// spaceParents has the parent of a row's node in the forest of the groups.
+	// spaceParents has, for each row, the key of its parent in the forest of the groups.
 	spaceParents
 	// spaceQueue has the revisions to visit again, by their numbers in the queue.
 	spaceQueue
