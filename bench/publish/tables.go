@@ -136,6 +136,19 @@ var tables = map[string]table{
 		},
 		columns: []line{{title: "measured"}},
 	},
+	"import": {
+		all: line{title: "`table import`", step: "import", system: "table"},
+		rows: []line{
+			{title: "one node, 20 bytes", metric: "1-node cluster, 20 bytes"},
+			{title: "one node, 1 kB", metric: "1-node cluster, 1000 bytes"},
+			{title: "three nodes, 20 bytes", metric: "3-node cluster, 20 bytes"},
+			{title: "three nodes, 1 kB", metric: "3-node cluster, 1000 bytes"},
+		},
+		columns: []line{
+			{title: "rows/s", metric: ": import"},
+			{title: "× SetMany from a client", metric: ": import / SetMany"},
+		},
+	},
 	"methods": {
 		all: line{title: "`Method`, 64 callers", step: "methods", system: "method"},
 		rows: []line{
