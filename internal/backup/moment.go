@@ -158,7 +158,7 @@ func sourceReader(
 			if err := onHeader(header); err != nil {
 				return err
 			}
-			// Decoding a chunk takes about as long as merging it, so the next one is decoded meanwhile.
+			// Decoding a chunk takes about as long as merging it, so the next one is decoded concurrently.
 			visits, failed := errgroup.WithContext(context.Background())
 			visits.SetLimit(1)
 			_, err = readChunks(lines, len(header.Data), func(chunk Chunk) error {

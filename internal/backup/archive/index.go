@@ -15,8 +15,8 @@ import (
 	"slices"
 )
 
-// Index describes the files that a directory had at one time. An archiver may write to the directory meanwhile. The
-// index needs about 1 KB for each file. It is not safe for concurrent use.
+// Index describes the files that a directory had at one time. An archiver may write to the directory concurrently.
+// The index needs about 1 KB for each file. It is not safe for concurrent use.
 type Index struct {
 	dir   string
 	files map[string]summary

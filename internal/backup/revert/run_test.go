@@ -45,7 +45,7 @@ func drawModel(t *rapid.T) *model {
 		m.commit(rapid.IntRange(0, 3).Draw(t, "kind") < 3, values.Draw(t, "values"))
 	}
 	if len(m.lines) == 0 {
-		t.Skip() // That is an error of Read.
+		t.Skip("the draw has no bad write") // rapid draws again. Read refuses an empty input.
 	}
 	m.lines = rapid.Permutation(append(m.lines, m.lines[0])).Draw(t, "lines")
 	return m
