@@ -17,18 +17,16 @@ func TestDiskStall_OnFollowersSparesTheOtherNodes(t *testing.T) {
 	for _, tt := range []struct {
 		nodes, stalled int
 		duration       time.Duration
-		// A majority whose leases have ended in a long stall takes the leader for silent, and elects another one.
-		mayElect bool
 	}{
-		{3, 1, 2 * time.Second, false}, {5, 1, 2 * time.Second, false}, {5, 2, 2 * time.Second, false},
-		{3, 2, 2 * time.Second, false}, {3, 1, 10 * time.Second, false},
-		{3, 2, 10 * time.Second, true}, {5, 4, 10 * time.Second, true},
+		{3, 1, 2 * time.Second}, {5, 1, 2 * time.Second}, {5, 2, 2 * time.Second}, {3, 2, 2 * time.Second},
+		// These stalls outlast the leases, and the time that a voter waits for a grant.
+		{3, 1, 10 * time.Second}, {3, 2, 10 * time.Second}, {5, 4, 10 * time.Second},
 	} {
 		t.Run(fmt.Sprintf("%d of %d for %v", tt.stalled, tt.nodes, tt.duration), func(t *testing.T) {
 			run(t, func(t *testing.T, c *cluster) {
 				nodes := formWithLeaderFirst(t, c, tt.nodes)
 				got := stallDisks(t, nodes, nodes[1:1+tt.stalled], tt.duration)
-				if got.elections != 0 && !tt.mayElect {
+				if got.elections != 0 {
 					t.Errorf("got %d elections, want none", got.elections)
 				}
 				if got.soundFailovers != 0 || got.soundWithoutLease != 0 {

@@ -101,8 +101,9 @@
 //     the leader silent, and a majority of such voters replaces it.
 //   - Only a timely lease is a sign of life. With a round trip of 800 ms, grants arrive expired. After 3 s of that, the
 //     leader ignores the node's requests, unless its quorum or most nodes are late too. A voter likewise considers the
-//     leader silent after 3 s without a grant that took under 250 ms, even if Raft's heartbeats arrive. With a long
-//     lease, a voter that has restarted gives a new leader more time for the first grant; see startingGrace.
+//     leader silent after 3 s of requests without a grant that took under 250 ms, even if Raft's heartbeats arrive.
+//     With a long lease, a voter that has restarted gives a new leader more time for the first grant; see
+//     startingGrace.
 //   - Some pings and their pongs are padded to a full packet. A path that drops only large packets (an
 //     MTU black hole) cannot carry application data, so it must not keep a lease alive.
 //   - If a pong is missing after D/8, the leader starts another round. For a distant node the rounds

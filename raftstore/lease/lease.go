@@ -161,13 +161,19 @@ func (l *Leases) Release() {
 
 // newRequest records the send time of a new lease request and returns its number. It returns 0, which
 // means no request, if the node cannot serve as a primary.
+//
+// The leader owes such a node no grant, so its time for one starts again; see LeaderSilent. Otherwise the voters would
+// depose a healthy leader after a stall of their own disks.
 func (l *Leases) newRequest() uint64 {
-	if !l.config.CanServe() {
-		return 0
-	}
+	canServe := l.config.CanServe()
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	return l.holder.Request(l.config.Clock.Now())
+	now := l.config.Clock.Now()
+	if !canServe {
+		l.lastTimely = max(l.lastTimely, now)
+		return 0
+	}
+	return l.holder.Request(now)
 }
 
 // acknowledgeRound records a ping from the leader of leaderTerm that announced the duration d. It

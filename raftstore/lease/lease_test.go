@@ -560,6 +560,26 @@ func TestLeaderSilent_EachLeaderHasTimeForItsFirstGrant(t *testing.T) {
 	})
 }
 
+func TestLeaderSilent_AVoterThatCannotServeExpectsNoGrant(t *testing.T) {
+	t.Parallel()
+	bubble.Test(t, func(t *testing.T) {
+		cluster := newTestCluster(t, 3, 3)
+		cluster.run()
+		cluster.elect(0, 1)
+		cluster.eventually(100*time.Millisecond, "all nodes hold a lease", cluster.allValid)
+		voter := cluster.nodes[1]
+		keepsLeader := func() bool { return !voter.LeaderSilent(1) }
+
+		voter.unhealthy.Store(true)
+		cluster.consistently(3*grantTimeout, "the voter keeps its leader", keepsLeader)
+
+		// Its lease has ended, and this leader never lets it register again.
+		voter.unhealthy.Store(false)
+		cluster.consistently(grantTimeout-testDuration, "the voter waits for a grant", keepsLeader)
+		cluster.eventually(2*testDuration, "the voter would replace the leader", func() bool { return !keepsLeader() })
+	})
+}
+
 func TestLeaderSilent_ARestartedVoterOutwaitsTheStartingGrace(t *testing.T) {
 	t.Parallel()
 	bubble.Test(t, func(t *testing.T) {
