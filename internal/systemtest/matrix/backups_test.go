@@ -22,8 +22,12 @@ const dialLimit = 3 * time.Second
 
 // adminClient returns the client of a command whose --addr is any node. It finds the other nodes by itself.
 func (w *world) adminClient() adminclient.Client {
+	return w.clientOf(w.topology().Node(nodeID(w.anyNode())).IP)
+}
+
+func (w *world) clientOf(addr string) adminclient.Client {
 	client := adminclient.Client{Dial: w.dial}
-	panicOn(client.Addr.UnmarshalText([]byte(w.topology().Node(nodeID(w.anyNode())).IP)))
+	panicOn(client.Addr.UnmarshalText([]byte(addr)))
 	return client
 }
 

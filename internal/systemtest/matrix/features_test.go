@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/skshohagmiah/clusterkit"
+	"github.com/skshohagmiah/clusterkit/internal/adminclient"
 	"github.com/skshohagmiah/clusterkit/replica"
 	"github.com/skshohagmiah/clusterkit/replica/lock"
 	"github.com/skshohagmiah/clusterkit/workload"
@@ -22,6 +23,11 @@ var features = []feature{
 		declare: declareTables, check: verifyTablesAndScans,
 	},
 	{name: "methods", dataDirs: []string{tablesDir}, hasTables: true, declare: declareMethods, check: verifyTables},
+	{
+		name: "imports", dataDirs: []string{tablesDir}, hasTables: true, isRemote: true,
+		declare: declareImports, check: verifyTables,
+	},
+	{name: "reverts", dataDirs: []string{tablesDir}, hasTables: true, declare: declareReverts, check: verifyTables},
 	{
 		name: "memory-machines", dataDirs: []string{tablesDir, machinesDir}, hasMachines: true, hasArchiver: true,
 		declare: declareMemoryMachines, check: compareMachines,
@@ -71,6 +77,8 @@ type feature struct {
 	// hasArchiver means that an archiver follows the cluster during each event. Its requests could reveal a fault to
 	// the nodes, so tables and machines each keep a row without one.
 	hasArchiver bool
+	// isRemote means that the calls come from outside, and continue on another node if theirs stops.
+	isRemote bool
 	// hasLongRequests means that each failover interrupts some calls, which the program does not repeat.
 	hasLongRequests bool
 	// hasMachines means that declare returns a *machinesApp.
@@ -122,6 +130,8 @@ type process struct {
 	padding int64
 	// savesInJobs gives a program with tables a job that writes to one when it is canceled.
 	savesInJobs bool
+	// client is that of a command whose --addr is this node.
+	client adminclient.Client
 	// isKilled becomes true just before the test kills the process.
 	isKilled *atomic.Bool
 	// database is shared by all processes of a world.
@@ -170,6 +180,8 @@ type tablesApp struct {
 	archive, extra *replica.Table[string]
 	// rooms is nil except in the feature "methods".
 	rooms *rooms
+	// command replaces the write of a call in the features "imports" and "reverts". It is nil in the others.
+	command func(ctx context.Context, key string) error
 }
 
 // tableRetainBytes is the lowest limit that the log of the tables may have.
@@ -200,6 +212,9 @@ func declareTables(p process) app {
 }
 
 func (a *tablesApp) call(ctx context.Context, key string) error {
+	if a.command != nil {
+		return withoutOutcome(a.command(ctx, key))
+	}
 	if a.rooms != nil {
 		if err := a.rooms.fill(ctx, key); err != nil {
 			return err
@@ -221,7 +236,8 @@ func (a *tablesApp) has(ctx context.Context, key string) (bool, error) {
 
 // fillLog overwrites its large value, so that only the log has it.
 func (a *tablesApp) fillLog(ctx context.Context, key string) error {
-	return errors.Join(a.entries.Set(ctx, key, strings.Repeat("x", tableRetainBytes/3)), a.call(ctx, key))
+	large := strings.Repeat("x", tableRetainBytes/3)
+	return errors.Join(a.entries.Set(ctx, key, large), a.entries.Set(ctx, key, key))
 }
 
 func (a *tablesApp) extraStore() store { return &tablesApp{t: a.t, entries: a.extra} }

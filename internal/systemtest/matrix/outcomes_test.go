@@ -96,7 +96,7 @@ func overdueShutdown(w *world) {
 	w.load.withdraw(victim)
 	calls.Wait()
 	w.expect(ctx.Err() != nil, "the shutdown has reached its deadline")
-	if w.feature.hasTables || w.feature.hasMachines {
+	if (w.feature.hasTables || w.feature.hasMachines) && !w.feature.isRemote {
 		w.expect(strings.Contains(fmt.Sprint(errs[0]), clusterkit.ErrStopped.Error()),
 			"the shutdown has interrupted a write: %v", errs[0])
 	}

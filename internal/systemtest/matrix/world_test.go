@@ -68,6 +68,8 @@ type world struct {
 	unsound map[int]bool
 	// killed has the process.isKilled of each node.
 	killed sync.Map
+	// httpAddrs has the Options.HTTPAddr of each node.
+	httpAddrs sync.Map
 	// apps has the app of each node. Unlike Cluster.App, it is valid while the node starts.
 	apps sync.Map
 	// addresses has a unique name for the *ClusterKit of each process, including those that have ended.
@@ -117,10 +119,11 @@ func (w *world) declare(node *clusterkit.ClusterKit) app {
 	}
 	isKilled := new(atomic.Bool)
 	w.killed.Store(i, isKilled)
+	httpAddr, _ := w.httpAddrs.Load(i)
 	defer w.addresses.Store(node, fmt.Sprintf("%s@%v", nodeID(i), w.now()))
 	a := w.feature.declare(process{
 		t: w.t, node: node, dataDir: w.cluster.DataDir(i), release: w.releases[i], database: &w.database,
-		lateSaves: &w.lateSaves, savesInJobs: w.savesInJobs,
+		lateSaves: &w.lateSaves, savesInJobs: w.savesInJobs, client: w.clientOf(httpAddr.(string)),
 		holders: w.holders, copies: &w.copies, isKilled: isKilled, build: w.build, padding: w.feature.padding,
 	})
 	w.apps.Store(i, a)
@@ -134,6 +137,7 @@ func (w *world) configure(i int, options *clusterkit.Options) {
 	if w.startingCopy != nil {
 		options.NodeID = nodeID(w.startingCopy.original)
 	}
+	w.httpAddrs.Store(i, options.HTTPAddr)
 	options.Storage = w.feature.storage
 	options.StoreUsesWrite = w.feature.hasHooks
 	options.Failover.MinLease = w.minLease
