@@ -162,18 +162,20 @@ func (l *Leases) Release() {
 // newRequest records the send time of a new lease request and returns its number. It returns 0, which
 // means no request, if the node cannot serve as a primary.
 //
-// The leader owes such a node no grant, so its time for one starts again; see LeaderSilent. Otherwise the voters would
-// depose a healthy leader after a stall of their own disks.
+// The leader owes such a node no grant, so its time for one starts again, unless its last grant was slow; see
+// LeaderSilent. Otherwise the voters would depose a healthy leader after a stall of their own disks.
 func (l *Leases) newRequest() uint64 {
 	canServe := l.config.CanServe()
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	now := l.config.Clock.Now()
-	if !canServe {
-		l.lastTimely = max(l.lastTimely, now)
-		return 0
+	if canServe {
+		return l.holder.Request(now)
 	}
-	return l.holder.Request(now)
+	if l.roundTrip <= slowRoundTrip {
+		l.lastTimely = max(l.lastTimely, now)
+	}
+	return 0
 }
 
 // acknowledgeRound records a ping from the leader of leaderTerm that announced the duration d. It

@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/skshohagmiah/clusterkit/internal/testutil/bubble"
+	"github.com/skshohagmiah/clusterkit/internal/testutil/simnet"
 )
 
 // All nodes get a lease soon after an election, and keep it. A partitioned node loses its lease by its
@@ -577,6 +578,29 @@ func TestLeaderSilent_AVoterThatCannotServeExpectsNoGrant(t *testing.T) {
 		voter.unhealthy.Store(false)
 		cluster.consistently(grantTimeout-testDuration, "the voter waits for a grant", keepsLeader)
 		cluster.eventually(2*testDuration, "the voter would replace the leader", func() bool { return !keepsLeader() })
+	})
+}
+
+func TestLeaderSilent_AStallDoesNotExcuseALeaderThatWasSlow(t *testing.T) {
+	t.Parallel()
+	bubble.Test(t, func(t *testing.T) {
+		cluster := newTestCluster(t, 3, 3)
+		cluster.run()
+		cluster.elect(0, 1)
+		cluster.eventually(100*time.Millisecond, "all nodes hold a lease", cluster.allValid)
+		const step = 20 * time.Millisecond // A sudden delay would look like the end of the pings.
+		for delay := step; delay < slowRoundTrip+2*step; delay += step {
+			cluster.net.SetLink("10.0.0.1", "10.0.0.2", simnet.Link{Delay: delay})
+			time.Sleep(testDuration / 2)
+		}
+		voter := cluster.nodes[1]
+		cluster.consistently(grantTimeout/2, "the voter waits", func() bool { return !voter.LeaderSilent(1) })
+		voter.unhealthy.Store(true)
+		time.Sleep(grantTimeout / 2)
+		voter.unhealthy.Store(false)
+		if !voter.LeaderSilent(1) || voter.PingsStopped(1) {
+			t.Error("the voter keeps a leader whose grants are late, or has no pings")
+		}
 	})
 }
 
