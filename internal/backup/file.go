@@ -20,6 +20,7 @@ import (
 	"fmt"
 	"hash"
 	"io"
+	"regexp"
 	"time"
 
 	"golang.org/x/text/encoding/unicode"
@@ -207,18 +208,25 @@ func decompress(file io.Reader) (io.Reader, error) {
 		return buffered, nil
 	}
 	unpacked, err := gzip.NewReader(buffered)
-	return io.MultiReader(gzipUntilText{unpacked}, buffered), err
+	return io.MultiReader(gzipUntilText{unpacked: unpacked, packed: buffered}, buffered), err
 }
 
-// gzipUntilText ends where something else follows the compressed data. The first ten bytes of that are lost.
-type gzipUntilText struct{ unpacked *gzip.Reader }
+// gzipUntilText ends where something else follows the compressed data, and leaves that in packed.
+type gzipUntilText struct {
+	unpacked *gzip.Reader
+	packed   *bufio.Reader
+}
 
 func (r gzipUntilText) Read(b []byte) (int, error) {
+	r.unpacked.Multistream(false)
 	n, err := r.unpacked.Read(b)
-	if errors.Is(err, gzip.ErrHeader) {
-		err = io.EOF
+	if err != io.EOF {
+		return n, err
 	}
-	return n, err
+	if next, _ := r.packed.Peek(len(gzipMagic)); string(next) != gzipMagic { // The next read repeats an error.
+		return n, io.EOF
+	}
+	return n, r.unpacked.Reset(r.packed)
 }
 
 func parseHeader(data []byte) (Header, error) {
@@ -298,13 +306,15 @@ func checkEnd(lines *recordScanner, want, found trailer) error {
 }
 
 // isMessage reports whether a line after the trailer is text, and is not the header of another backup. A backup that
-// is compressed or in UTF-16 has zero bytes between others. One in UTF-8 that is read as UTF-16 is one long word.
+// is compressed or in UTF-16 has zero bytes between others, unless the first one has made it pass for UTF-16.
 func isMessage(line []byte) bool {
 	isHeader := bytes.Contains(line, []byte(`"cluster_id":`)) && bytes.Contains(line, []byte(`"settings":`))
-	const maxWordBytes = 200
 	line = bytes.Trim(line, "\x00") // A tape or a tar file is padded.
-	return !isHeader && bytes.IndexByte(line, 0) < 0 && (len(line) <= maxWordBytes || bytes.IndexByte(line, ' ') >= 0)
+	return !isHeader && bytes.IndexByte(line, 0) < 0 && !misreadAsUTF16.Match(line)
 }
+
+// misreadAsUTF16 matches other data that was decoded as UTF-16. Hardly any two bytes of it give an ASCII character.
+var misreadAsUTF16 = regexp.MustCompile(`[[:^ascii:]]{64}`)
 
 func damaged(format string, args ...any) error {
 	return fmt.Errorf("%w: %s: restore another copy", ErrDamaged, fmt.Sprintf(format, args...))
