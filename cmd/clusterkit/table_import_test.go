@@ -116,6 +116,9 @@ func TestTableImport_LosesNothingSilently(t *testing.T) {
 		wantError(t, err, "line 2: its value lacks stored data")
 		_, err = execute(t.Context(), &tableImportCmd{tableClient: table("locks")}, `{"key":"job","value":{}}`)
 		wantError(t, err, "holds locks")
+		_, err = execute(t.Context(), &tableImportCmd{tableClient: table("new")},
+			`{"key":"cy","value":{},"incomplete":false}`+"\n"+`{"key":"di","value":{},"ttl_setting":"1h"}`)
+		wantError(t, err, `line 2: it has "ttl_setting" without "ttl"`)
 
 		wantTTL := func(least, most time.Duration) {
 			t.Helper()

@@ -44,7 +44,7 @@ type lineParser struct {
 
 // lineFields has the JSON of each field of a line, or nil.
 type lineFields struct {
-	key, keyBase64, value, valueBase64, ttl, ttlSetting, revision jsontext.Value
+	key, keyBase64, value, valueBase64, ttl, ttlSetting, incomplete, revision jsontext.Value
 }
 
 // parse parses a trimmed line that is not empty.
@@ -69,6 +69,12 @@ func (p *lineParser) parse(text []byte) (line importLine, _ error) {
 		key = shownKey
 	}
 	switch {
+	case fields.incomplete != nil && fields.incomplete.Kind() != 'f':
+		return line, invalidLine(`its value lacks stored data that JSON does not show, such as a field with json:"-", ` +
+			`a field of another build, or the Go type in an interface: ` +
+			`move it with "clusterkit table copy" or with a backup, or accept the loss with "jq -c 'del(.incomplete)'"`)
+	case ttlSetting != nil && ttl == nil:
+		return line, invalidLine(`it has "ttl_setting" without "ttl": give the time that the key has left, or neither`)
 	case key == nil:
 		return line, invalidLine(`it has no "key": write each line like ` + exampleLine)
 	case fields.value == nil && exact == nil:
@@ -131,9 +137,7 @@ func (f *lineFields) named(name string) (*jsontext.Value, error) {
 	case "ttl_setting":
 		return &f.ttlSetting, nil
 	case "incomplete":
-		return nil, invalidLine(`its value lacks stored data that JSON does not show, such as a field with json:"-", ` +
-			`a field of another build, or the Go type in an interface: ` +
-			`move it with "clusterkit table copy" or with a backup, or accept the loss with "jq -c 'del(.incomplete)'"`)
+		return &f.incomplete, nil
 	case "revision":
 		return &f.revision, nil
 	case "text", "error":
