@@ -34,6 +34,8 @@ var (
 	// pemBody matches the content of a key's file, and pemLine each line of that, including the short last one.
 	pemBody = regexp.MustCompile(`-----BEGIN [^-]+-----[^-]+`)
 	pemLine = regexp.MustCompile(`[A-Za-z0-9+/]{8,}`)
+	// clusterIDFlag matches a word that looks random, but is public. An error repeats it in the command to run next.
+	clusterIDFlag = regexp.MustCompile(`--cluster-id[ =][A-Z2-7]{26}( |$)`)
 )
 
 // containsSecret reports whether any part of arg is a cluster's secret, with or without its final "=".
@@ -92,7 +94,7 @@ func hideCredentials(w io.Writer, args []string) io.Writer {
 		return err == nil
 	}
 	line := strings.Join(slices.DeleteFunc(slices.Concat(args, flagVariables()), isFile), " ")
-	words := possibleCredentials(line)
+	words := possibleCredentials(clusterIDFlag.ReplaceAllString(line, ""))
 	if token := os.Getenv("CLUSTERKIT_TOKEN"); len(token) >= minHiddenChars && strings.Contains(line, token) {
 		words = append(words, token)
 	}

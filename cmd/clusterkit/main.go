@@ -160,6 +160,9 @@ func run(ctx context.Context, args []string, stdout, stderr io.Writer) (code int
 		now: time.Now, interactive: isTerminal(os.Stdin), command: command.Selected().Name,
 	}
 	if err := command.Run(e); err != nil {
+		if ctx.Err() != nil && errors.Is(err, context.Canceled) {
+			err = fmt.Errorf("interrupted, so any output is incomplete: %w", err)
+		}
 		safePrintf(stderr, "clusterkit: %v\n", err)
 		if exit, ok := errors.AsType[exitError](err); ok {
 			return exit.code

@@ -1,12 +1,9 @@
 package main
 
 import (
-	"cmp"
 	"errors"
 	"fmt"
 	"io"
-	"os"
-	"path/filepath"
 	"strings"
 	"time"
 
@@ -68,7 +65,8 @@ func (c *restoreCmd) Run(e *env) error {
 	defer progress.clear()
 	options := backup.RestoreOptions{
 		Tables: c.Table, As: c.As, Overwrite: c.Overwrite, Partial: c.Partial, OlderStore: c.OlderStore,
-		Path: repeatablePath(c.File), ClusterID: c.ClusterID, Addr: c.addrFlag(), Now: e.now, Progress: progress.show,
+		Path: backup.RepeatablePath(c.File), ClusterID: c.ClusterID, Addr: c.addrFlag(),
+		Now: e.now, Progress: progress.show,
 	}
 	var r *backup.Restoration
 	var err error
@@ -116,25 +114,19 @@ func (c *restoreCmd) prepareMoment(e *env, options backup.RestoreOptions) (*back
 	return backup.PrepareMoment(e.ctx, c.batch(), index, at, options)
 }
 
-// repeatablePath returns the path by which a later command finds a backup or an archive, or "-" for a pipe.
-func repeatablePath(path string) string {
-	info, statErr := os.Stat(path)
-	absolute, err := filepath.Abs(path)
-	if path == "-" || cmp.Or(statErr, err) != nil || (!info.IsDir() && !info.Mode().IsRegular()) {
-		return "-"
-	}
-	return absolute
-}
-
 // discard gives up the unfinished restore.
 func (c *restoreCmd) discard(e *env) error {
-	hasSelection := len(c.Table) > 0 || c.As != "" || c.At.isSet() || c.ClusterID != ""
+	hasSelection := len(c.Table) > 0 || c.As != "" || c.At.isSet()
 	if c.File != "" || hasSelection || c.DryRun || c.Overwrite || c.Partial || c.OlderStore {
-		return errors.New("--discard gives up the one unfinished restore: give no file, and none of its flags")
+		return errors.New("--discard gives up the one unfinished restore: give no file, and only --cluster-id")
 	}
-	result, err := backup.Discard(e.ctx, c.batch())
+	result, err := backup.Discard(e.ctx, c.batch(), c.ClusterID)
 	if result.Version != 0 {
-		safePrintf(e.stdout, "Done (topology version %d). The cluster has no hidden tables any more.\n", result.Version)
+		outcome := "had no unfinished restore"
+		if result.WasUnfinished {
+			outcome = "has no hidden tables any more"
+		}
+		safePrintf(e.stdout, "Done (topology version %d). Cluster %s %s.\n", result.Version, result.ClusterID, outcome)
 	}
 	return err
 }

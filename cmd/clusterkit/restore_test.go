@@ -2,6 +2,8 @@ package main
 
 import (
 	"bytes"
+	"context"
+	"crypto/rand"
 	"errors"
 	"fmt"
 	"io"
@@ -188,14 +190,19 @@ func TestRestore_ShowsAnInterruptionAndKeepsConcurrentChanges(t *testing.T) {
 	n.must(errors.Join(n.files.Delete(n.ctx, "k"), n.kit.CustomData().Delete(n.ctx, "k")))
 
 	interrupting := startRestoreProxy(t, n.addr, func(body string) bool { return !strings.Contains(body, `"publish"`) })
+	id, otherID := raftState(n.kit).ClusterID, rand.Text()
 	run(interrupting, exitFailed, "incomplete", "restore", file, "--table", "files")
+	run(interrupting, exitFailed, "--cluster-id "+id, "restore", file, "--table", "files", "--cluster-id", id)
+	run(n.addr, exitFailed, "is for cluster "+otherID, "restore", "--discard", "--cluster-id="+otherID)
 	run(n.addr, exitOK, "a restore is unfinished", "status")
+	run(n.addr, exitOK, "--discard --cluster-id "+id, "status")
 	run(n.addr, exitOK, "unfinished", "table", "describe", "files")
 	run(n.addr, exitOK, "unfinished", "restore", file, "--table", "files", "--dry-run")
-	run(n.addr, exitFailed, "--discard", "restore", file)
+	run(n.addr, exitFailed, "--discard --cluster-id "+id, "restore", file)
 	_, verified, _ := runCLI(n.ctx, "verify-backup", backUp())
 	wantContains(t, "the output of verify-backup", verified, "unfinished restore")
-	run(n.addr, exitOK, "Done", "restore", "--discard")
+	run(n.addr, exitOK, "Done", "restore", "--discard", "--cluster-id", id)
+	run(n.addr, exitOK, "Cluster "+id+" had no unfinished restore", "restore", "--discard")
 	if _, err := n.files.Get(n.ctx, "k"); !errors.Is(err, replica.ErrNotFound) || raftState(n.kit).Restore != nil {
 		t.Errorf("Get returns %v after the discard, and the restore is %+v", err, raftState(n.kit).Restore)
 	}
@@ -223,6 +230,25 @@ func (w *interruptingWriter) Write(p []byte) (int, error) {
 		w.interrupt()
 	}
 	return w.Builder.Write(p)
+}
+
+func TestTableScan_SaysThatAnInterruptedOutputIsIncomplete(t *testing.T) {
+	t.Parallel()
+	n := startTableNode(t)
+	files := make(map[string][]byte)
+	for i := range scanPageKeys + 1 {
+		files[fmt.Sprint(i)] = nil
+	}
+	n.must(n.files.SetMany(n.ctx, files))
+	ctx, cancel := context.WithCancel(n.ctx)
+	defer cancel()
+	var stderr strings.Builder
+	tokenFile := filepath.Join(n.dataDir, localauth.TokenFile)
+	args := []string{"table", "scan", "files", "--addr", n.addr, "--token-file", tokenFile}
+	if code := run(ctx, args, &interruptingWriter{interrupt: cancel}, &stderr); code != exitFailed {
+		t.Errorf("got exit %d, want %d", code, exitFailed)
+	}
+	wantContains(t, "the error", stderr.String(), "interrupted, so any output is incomplete")
 }
 
 func TestBackup_ContinuesOnAnotherNode(t *testing.T) {

@@ -26,21 +26,49 @@ func (r *Restoration) Run(ctx context.Context) error {
 	return nil
 }
 
-// Discard gives up the unfinished restore. The result may be valid despite an error.
-func Discard(ctx context.Context, client *adminclient.Batch) (result adminclient.Result, _ error) {
-	if err := client.Client.Post(ctx, "backup/discard", struct{}{}, &result); err != nil {
+// Discarded is the result of Discard.
+type Discarded struct {
+	adminclient.Result
+	ClusterID string
+	// WasUnfinished is false if the cluster had nothing to discard.
+	WasUnfinished bool
+}
+
+// Discard gives up the unfinished restore. Unless clusterID is empty, it changes no other cluster. The result may be
+// valid despite an error.
+func Discard(ctx context.Context, client *adminclient.Batch, clusterID string) (result Discarded, err error) {
+	if err := pinCluster(ctx, client, clusterID); err != nil {
+		return result, err
+	}
+	result.ClusterID = client.ClusterID
+	if result.WasUnfinished, err = hasUnfinishedRestore(ctx, client); err != nil {
+		return result, err
+	}
+	if err := client.Client.Post(ctx, "backup/discard", struct{}{}, &result.Result); err != nil {
 		return result, err
 	}
 	client.MinVersion = result.Version
+	isUnfinished, err := hasUnfinishedRestore(ctx, client)
+	if isUnfinished {
+		err = errors.New("the store may be half loaded, so it still refuses all calls: restore this or another backup")
+	}
+	return result, err
+}
+
+func hasUnfinishedRestore(ctx context.Context, client *adminclient.Batch) (bool, error) {
 	var status httpjson.Status
-	if err := client.Get(ctx, "status", nil, &status); err != nil {
-		return result, err
+	err := client.Get(ctx, "status", nil, &status)
+	return status.Has(public.ProblemUnfinishedRestore), err
+}
+
+// pinCluster is Batch.PinCluster, but refuses another cluster than want, unless that is empty.
+func pinCluster(ctx context.Context, client *adminclient.Batch, want string) error {
+	clusterID, err := client.PinCluster(ctx)
+	if err == nil && want != "" && want != clusterID {
+		return fmt.Errorf("the restore is for cluster %s, and %s belongs to cluster %s: "+
+			"set --addr to a node of the first", want, client.Addr.Base.Host, clusterID)
 	}
-	if status.Has(public.ProblemUnfinishedRestore) {
-		return result, errors.New(
-			"the store may be half loaded, so it still refuses all calls: restore this or another backup")
-	}
-	return result, nil
+	return err
 }
 
 // explain adds to the error of write what the operator should do next.

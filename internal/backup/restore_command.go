@@ -1,6 +1,9 @@
 package backup
 
 import (
+	"cmp"
+	"os"
+	"path/filepath"
 	"regexp"
 	"strings"
 	"time"
@@ -38,6 +41,16 @@ func (o RestoreOptions) commandLine(moment *archive.Moment) string {
 	add("--cluster-id", o.ClusterID)
 	add("--addr", o.Addr)
 	return strings.Join(words, " ")
+}
+
+// RepeatablePath returns the path by which a later command finds a backup or an archive, or "-" for a pipe.
+func RepeatablePath(path string) string {
+	info, statErr := os.Stat(path)
+	absolute, err := filepath.Abs(path)
+	if path == "-" || cmp.Or(statErr, err) != nil || (!info.IsDir() && !info.Mode().IsRegular()) {
+		return "-"
+	}
+	return absolute
 }
 
 var plainWord = regexp.MustCompile(`^[\w/.:@+,-]+$`)

@@ -35,7 +35,7 @@ type RestoreOptions struct {
 	OlderStore bool
 	// IsTimeRelative means that the operator has named the moment in a way that may mean another one later.
 	IsTimeRelative bool
-	// Path is the absolute path of the backup or the archive, or "-". It is for errors, and for the recorded command.
+	// Path is the RepeatablePath of the backup or the archive. It is for errors, and for the recorded command.
 	Path string
 	// ClusterID, unless it is empty, is the only cluster that the restore may change.
 	ClusterID string
@@ -85,15 +85,11 @@ func Prepare(
 func prepare(
 	ctx context.Context, client *adminclient.Batch, input io.Reader, moment *archive.Moment, options RestoreOptions,
 ) (*Restoration, error) {
-	clusterID, err := client.PinCluster(ctx)
+	err := pinCluster(ctx, client, options.ClusterID)
 	if err != nil {
 		return nil, err
 	}
-	if options.ClusterID != "" && options.ClusterID != clusterID {
-		return nil, fmt.Errorf("the restore is for cluster %s, and %s belongs to cluster %s: "+
-			"set --addr to a node of the first", options.ClusterID, client.Addr.Base.Host, clusterID)
-	}
-	options.ClusterID = clusterID
+	options.ClusterID = client.ClusterID
 	if options.Now == nil {
 		options.Now = time.Now
 	}

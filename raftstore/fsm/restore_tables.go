@@ -92,8 +92,8 @@ func (c BeginRestore) Check(t *topology.Topology) error {
 	}
 	if t.Restore != nil && t.Restore.Source != c.Source {
 		return OutcomeConflict.Errorf("another restore, of the tables %.300q, is unfinished: "+
-			`wait for it, give it up with "clusterkit restore --discard", or %s`,
-			strings.Join(t.Restore.TableNames(), ", "), t.Restore.Repetition())
+			`wait for it, give it up with "clusterkit restore --discard --cluster-id %s", or %s`,
+			strings.Join(t.Restore.TableNames(), ", "), t.ClusterID, t.Restore.Repetition())
 	}
 	return nil
 }
