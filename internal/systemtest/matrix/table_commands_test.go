@@ -19,8 +19,8 @@ import (
 )
 
 // tableCommands runs the commands of the features "imports" and "reverts", with one node as their --addr. Only the
-// command gives a key its value, so the ledger notices one that reports success without an effect. Nobody repeats a
-// command that has failed.
+// command gives a key its value, so the ledger notices one that reports success without an effect. A call does not
+// repeat a command that has failed.
 type tableCommands struct {
 	process
 	entries *replica.Table[string]
