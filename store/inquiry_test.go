@@ -124,8 +124,16 @@ func TestOldVolume_LosesIfItIsTheLastInSync(t *testing.T) {
 	}
 }
 
+// The third node objects while the others still wait to register. If they registered as intact, they could be in sync
+// without it for a moment, and only an operator could then promote it.
 func TestOldVolume_TwoLoseAgainstTheThirdNode(t *testing.T) {
-	run(t, setup{}, func(t *testing.T, l *lab) {
+	refuseIntactReturn := func(e topology.Event) {
+		if e.Kind == topology.EventNodeRejoin && e.Node.ID != "node-2" && !strings.Contains(e.Cause, "lost its data") {
+			t.Errorf("an old volume has registered as intact: %v", e)
+		}
+	}
+	s := setup{beforeStart: func(node *clusterkit.ClusterKit) { node.OnEvent(refuseIntactReturn) }}
+	run(t, s, func(t *testing.T, l *lab) {
 		first, second := l.snapshotVolume(0), l.snapshotVolume(1)
 		l.fill("after")
 		l.cutPower()
