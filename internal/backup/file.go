@@ -133,7 +133,12 @@ func readHeader(file io.Reader) (header Header, lines *recordScanner, err error)
 	if file, err = decompress(file); err != nil {
 		return header, nil, notBackup(err)
 	}
-	lines = &recordScanner{lines: bufio.NewScanner(transform.NewReader(file, unicode.BOMOverride(transform.Nop)))}
+	text := bufio.NewReader(file)
+	mark, _ := text.Peek(2) // The scanner meets an error again.
+	lines = &recordScanner{
+		lines:   bufio.NewScanner(transform.NewReader(text, unicode.BOMOverride(transform.Nop))),
+		isUTF16: string(mark) == "\xff\xfe" || string(mark) == "\xfe\xff",
+	}
 	lines.lines.Buffer(nil, maxLineBytes)
 	var firstErr error // Messages before the header may have braces too.
 	for records := 0; records < maxRecordsBeforeHeader && lines.scan(); records++ {
@@ -166,6 +171,8 @@ var (
 // recordScanner reads the JSON values of a file.
 type recordScanner struct {
 	lines *bufio.Scanner
+	// isUTF16 means that lines decodes the whole file as UTF-16, including anything that was appended.
+	isUTF16 bool
 	// record is valid until the next scan. It is in the line with this number.
 	record []byte
 	line   int
@@ -293,7 +300,7 @@ func checkEnd(lines *recordScanner, want, found trailer) error {
 		return damaged("its checksum does not match")
 	}
 	for lines.lines.Scan() {
-		if !isMessage(lines.lines.Bytes()) {
+		if line := lines.lines.Bytes(); !isMessage(line) || (lines.isUTF16 && misreadAsUTF16.Match(line)) {
 			return fmt.Errorf(`%w: the first is intact and ends with line %d: split the file there, `+
 				`and write each backup with > instead of >>`, errSeveralBackups, lines.line)
 		}
@@ -306,11 +313,11 @@ func checkEnd(lines *recordScanner, want, found trailer) error {
 }
 
 // isMessage reports whether a line after the trailer is text, and is not the header of another backup. A backup that
-// is compressed or in UTF-16 has zero bytes between others, unless the first one has made it pass for UTF-16.
+// is compressed or in UTF-16 has zero bytes between others.
 func isMessage(line []byte) bool {
 	isHeader := bytes.Contains(line, []byte(`"cluster_id":`)) && bytes.Contains(line, []byte(`"settings":`))
 	line = bytes.Trim(line, "\x00") // A tape or a tar file is padded.
-	return !isHeader && bytes.IndexByte(line, 0) < 0 && !misreadAsUTF16.Match(line)
+	return !isHeader && bytes.IndexByte(line, 0) < 0
 }
 
 // misreadAsUTF16 matches other data that was decoded as UTF-16. Hardly any two bytes of it give an ASCII character.

@@ -104,6 +104,7 @@ func TestRead_TakesAFileAsPeopleSaveIt(t *testing.T) {
 		"last line of JSON":    file + `{"level":"info"}` + "\n",
 		"last line after gzip": compress(t, file) + lastLine,
 		"long last line":       file + `{"trace":"` + strings.Repeat("0a", 200) + `"}` + "\n",
+		"progress bar":         file + strings.Repeat("█", 100) + "\n",
 		"one word after gzip":  compress(t, file) + "ok\n",
 		"gzip in two parts":    compress(t, header+"\n") + compress(t, rest),
 		"padding":              file + strings.Repeat("\x00", 1024),
