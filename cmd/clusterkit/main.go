@@ -161,7 +161,7 @@ func run(ctx context.Context, args []string, stdout, stderr io.Writer) (code int
 	}
 	if err := command.Run(e); err != nil {
 		if ctx.Err() != nil && errors.Is(err, context.Canceled) {
-			err = fmt.Errorf("interrupted, so any output is incomplete: %w", err)
+			err = fmt.Errorf("interrupted, so any output is incomplete, and any change may still take effect: %w", err)
 		}
 		safePrintf(stderr, "clusterkit: %v\n", err)
 		if exit, ok := errors.AsType[exitError](err); ok {
