@@ -3,8 +3,11 @@ package matrix
 import (
 	"bytes"
 	"context"
+	"errors"
 	"fmt"
+	"net"
 	"strings"
+	"sync/atomic"
 	"time"
 
 	"github.com/skshohagmiah/clusterkit/internal/adminclient"
@@ -38,10 +41,68 @@ func declareReverts(p process) app {
 	return a
 }
 
+// lossyClient returns the client of the command for a key. For one key in three, it loses the first request that
+// contains marker, and for another one that request's response. An event alone would never make a command repeat its
+// write, because a node holds a request through a failover, and the calls of a killed node are canceled.
+func (c tableCommands) lossyClient(key, marker string) *adminclient.Batch {
+	what := loss(key[len(key)-1] % 3)
+	var hasLost atomic.Bool
+	client := &adminclient.Batch{Client: c.client}
+	client.Dial = func(ctx context.Context, network, addr string) (net.Conn, error) {
+		if hasLost.Load() { // The next node may hang, and would hold the request for longer than callLimit.
+			addr = c.client.Addr.Base.Host
+		}
+		conn, err := c.client.Dial(ctx, network, addr)
+		if err != nil || what == loseNothing {
+			return conn, err
+		}
+		isVictim := func(b []byte) bool { return bytes.Contains(b, []byte(marker)) && !hasLost.Swap(true) }
+		return &lossyConn{Conn: conn, loss: what, isVictim: isVictim}, nil
+	}
+	return client
+}
+
+// loss is what a lossyConn does to a request.
+type loss byte
+
+const (
+	loseNothing loss = iota
+	loseRequest
+	loseResponse
+)
+
+var errLost = errors.New("the test has broken the connection")
+
+// lossyConn breaks before or after the node has handled the write for which isVictim is true.
+type lossyConn struct {
+	net.Conn
+	loss     loss
+	isVictim func([]byte) bool
+	isDeaf   atomic.Bool
+}
+
+func (c *lossyConn) Write(b []byte) (int, error) {
+	if c.isVictim(b) {
+		if c.loss == loseRequest {
+			return 0, errLost
+		}
+		c.isDeaf.Store(true)
+	}
+	return c.Conn.Write(b)
+}
+
+func (c *lossyConn) Read(b []byte) (int, error) {
+	n, err := c.Conn.Read(b)
+	if c.isDeaf.Load() {
+		return 0, errLost
+	}
+	return n, err
+}
+
 // importKey runs "clusterkit table import" with two lines for a new key. The first must win, even if the command
 // has to send them again.
 func (c tableCommands) importKey(ctx context.Context, key string) error {
-	send, err := tableimport.Connect(ctx, &adminclient.Batch{Client: c.client}, "tables/entries", false)
+	send, err := tableimport.Connect(ctx, c.lossyClient(key, `"second"`), "tables/entries", false)
 	if err != nil {
 		return err
 	}
@@ -76,7 +137,7 @@ func (c tableCommands) revertKey(ctx context.Context, key string) error {
 		return err
 	}
 	defer input.Close()
-	result, err := backup.Revert(ctx, &adminclient.Batch{Client: c.client}, input, revert.Options{Now: time.Now()})
+	result, err := backup.Revert(ctx, c.lossyClient(key, `"writes"`), input, revert.Options{Now: time.Now()})
 	if err == nil && result.Counts[revert.Reverted]+result.Counts[revert.AlreadyReverted] != 1 {
 		return fmt.Errorf("the revert has left its change: %v", result.Counts)
 	}
