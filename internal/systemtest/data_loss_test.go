@@ -156,6 +156,34 @@ func TestReportDataLoss_CopiesFromTheIntactStore(t *testing.T) {
 	})
 }
 
+// Each request of a program may report the loss, until one of them has succeeded.
+func TestReportDataLoss_CommitsWhileMoreReportsArrive(t *testing.T) {
+	for victim := range 3 { // One of them is the leader.
+		bubble.Test(t, func(t *testing.T) {
+			const delay = 10 * time.Millisecond
+			c := newSidecarCluster(t, nil)
+			c.Delay(victim, delay)
+			time.Sleep(time.Minute) // The lease adapts to the delay.
+			store := c.App(victim)
+			store.erase()
+			var requests sync.WaitGroup
+			for deadline := time.Now().Add(time.Second); !store.marked.Load(); time.Sleep(delay) {
+				if time.Now().After(deadline) {
+					t.Errorf("no report of node-%d has succeeded within a second", victim)
+					break
+				}
+				requests.Go(func() {
+					if err := store.checkMarker(t.Context(), c.Node(victim)); err != nil {
+						t.Error(err)
+					}
+				})
+			}
+			requests.Wait()
+			c.expect(true, false)
+		})
+	}
+}
+
 func TestReportDataLoss_BeforeStartSurvivesACrash(t *testing.T) {
 	t.Parallel()
 	bubble.Test(t, func(t *testing.T) {

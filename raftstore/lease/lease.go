@@ -168,12 +168,11 @@ func (l *Leases) newRequest() uint64 {
 	canServe := l.config.CanServe()
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	now := l.config.Clock.Now()
 	if canServe {
-		return l.holder.Request(now)
+		return l.holder.Request(l.config.Clock.Now())
 	}
 	if l.roundTrip <= slowRoundTrip {
-		l.lastTimely = max(l.lastTimely, now)
+		l.lastTimely = max(l.lastTimely, l.config.Clock.Now())
 	}
 	return 0
 }
