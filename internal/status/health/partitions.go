@@ -260,8 +260,8 @@ func unfinishedRestore(t *topology.Topology) []public.Problem {
 		Kind: public.ProblemUnfinishedRestore, Severity: public.SeverityDegraded,
 		Message: fmt.Sprintf("a restore is unfinished, so its tables (%.200s) do not have the keys of the backup yet",
 			strings.Join(t.Restore.TableNames(), ", ")),
-		Advice: fmt.Sprintf("if it was interrupted, give it up with clusterkit restore --discard --cluster-id %s, or %s",
-			t.ClusterID, t.Restore.Repetition()),
+		Advice: "if it was interrupted, give it up with clusterkit restore --discard --cluster-id " + t.ClusterID +
+			", or " + t.Restore.Repetition(),
 	}}
 }
 
