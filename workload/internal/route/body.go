@@ -43,6 +43,9 @@ type requestBody struct {
 	err       atomic.Pointer[error] // set if the body has failed
 	turn      chan struct{}         // has an element during a read or a pause; nil if they need not take turns
 
+	// hasDeadline is true if the request has one, which even a stalled read of a short body must not delay.
+	hasDeadline bool
+
 	// The HTTP/2 transport shows the end of an exchange by closing the body, and the other by closing the connection.
 	closed     chan struct{} // has an element after Close
 	connClosed <-chan struct{}
@@ -88,7 +91,7 @@ func (b *requestBody) Read(p []byte) (int, error) {
 	if b.stopped || len(b.closed) > 0 || !b.awaitTurn() {
 		return 0, http.ErrBodyReadAfterClose
 	}
-	if b.remaining > 0 && b.remaining <= shortBodyBytes {
+	if b.remaining > 0 && b.remaining <= shortBodyBytes && !b.hasDeadline {
 		return b.readSource(p)
 	}
 	buffer := readBuffers.Get().(*[readBufferBytes]byte)
@@ -220,6 +223,7 @@ func (b *requestBody) attach(out, in *http.Request) {
 		out.ContentLength = -1 // Middleware has read the body, and may have restored it. The envelope has the form.
 	}
 	b.source, b.remaining, b.closed = in.Body, out.ContentLength, make(chan struct{}, 1)
+	_, b.hasDeadline = in.Context().Deadline()
 	out.Body = b
 	if in.ProtoMajor == 1 {
 		b.turn = make(chan struct{}, 1)

@@ -186,14 +186,15 @@ func (f *envelopeFields) addRequest(r *http.Request) {
 	}
 }
 
-// addContext adds the deadline, and the values that handlerValues leaves visible.
+// addContext adds the owner's deadline, and the values that handlerValues leaves visible.
 func (f *envelopeFields) addContext(ctx context.Context) {
 	if client := access.FromContext(ctx); client != nil {
 		f.add(fieldRole, client.Identity().Role)
 		f.add(fieldClient, client.Identity().Name)
 	}
 	if deadline, ok := ctx.Deadline(); ok {
-		f.add(fieldTimeout, strconv.FormatInt(max(1, int64(time.Until(deadline))), 10))
+		timeout := time.Until(deadline) - responseMargin(ctx)
+		f.add(fieldTimeout, strconv.FormatInt(max(1, int64(timeout)), 10))
 	}
 	if trace.SpanContextFromContext(ctx).IsValid() {
 		carrier := make(propagation.MapCarrier)

@@ -15,10 +15,6 @@ import (
 	"github.com/skshohagmiah/clusterkit/internal/topology"
 )
 
-// deadlineSlack is how long the entry node waits after the deadline of a request. The handler has the same deadline,
-// and chooses the response to it.
-const deadlineSlack = time.Second
-
 // forward sends a request to the primary and relays the response. It tells tracked if the response turns out to be
 // a stream. If the request's context ends, or the primary fails, it ends the response in the client's protocol.
 //
@@ -30,7 +26,7 @@ func (rt *Route) forward(
 	transports := rt.router.peerFor(primary)
 	to.id = rand.Text()
 	e := &exchange{client: w, tracked: tracked}
-	relayCtx, release := endWith(context.Background(), r.Context(), 0, func(relay context.Context) {
+	relayCtx, release := endWith(context.Background(), r.Context(), func(relay context.Context) {
 		if e.maybeSent.Load() {
 			transports.passStopOn(relay, to.id)
 		}
@@ -39,8 +35,7 @@ func (rt *Route) forward(
 	e.request = r.WithContext(relayCtx)
 	e.body.spawn = rt.router.config.Go
 	defer func() { _ = e.body.Close() }()
-	ctx, cancel := e.newContext()
-	defer cancel()
+	ctx, margin := e.newContext(), responseMargin(r.Context())
 	to.isReturnable = to.isReturnable || !hasRequestBody(r) || expectsContinue(r)
 	out := sealEnvelope(ctx, r, to, w.Header())
 	e.body.attach(out, r)
@@ -70,6 +65,7 @@ func (rt *Route) forward(
 		}
 		rt.counts[outcomeForwarded].Add(1)
 		e.relay(ctx, from)
+		awaitExpiry(r.Context(), margin)
 		return 0, nil
 	}
 	rt.router.config.Logger.Debug("forwarding failed", "route", to.route, "primary", primary.ID, "error", err)
@@ -85,7 +81,7 @@ func (rt *Route) forward(
 		return 0, nil
 	}
 	rt.counts[outcomeUnknown].Add(1)
-	failureOf(r.Context()).respond(w, r)
+	failureOf(ctx).respond(w, r)
 	return 0, nil
 }
 
@@ -130,17 +126,13 @@ type exchange struct {
 }
 
 // newContext returns the context for the transport. It has no ClientTrace of the application.
-func (e *exchange) newContext() (context.Context, context.CancelFunc) {
+func (e *exchange) newContext() context.Context {
 	e.trace.GetConn = func(string) { e.isValid.Store(true) }
 	e.trace.GotConn = func(got httptrace.GotConnInfo) {
 		e.maybeSent.Store(true)
 		e.body.begin(got.Conn)
 	}
-	request := e.request.Context()
-	if _, hasDeadline := request.Deadline(); !hasDeadline {
-		return httptrace.WithClientTrace(request, &e.trace), func() {}
-	}
-	return endWith(httptrace.WithClientTrace(context.Background(), &e.trace), request, deadlineSlack, nil)
+	return httptrace.WithClientTrace(e.request.Context(), &e.trace)
 }
 
 // takeTurn waits until the caller may use e.client. hasEnded means that nothing more will come from the owner.

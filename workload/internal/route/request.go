@@ -4,9 +4,7 @@ import (
 	"context"
 	"iter"
 	"net/http"
-	"strconv"
 	"strings"
-	"time"
 
 	"go.opentelemetry.io/otel"
 	"go.opentelemetry.io/otel/baggage"
@@ -74,16 +72,14 @@ func handlerValues(ctx context.Context, provider trace.TracerProvider) context.C
 var serverValue = context.WithValue(context.Background(), http.ServerContextKey, new(http.Server))
 
 // endWith returns a child of values that is canceled when request is, with the same cause. Its deadline is that of
-// request plus slack. If the cause is ownership.ErrRequestStopped, the child lasts until onStop returns, unless that is
-// nil. The caller must call release.
-func endWith(
-	values, request context.Context, slack time.Duration, onStop func(child context.Context),
-) (_ context.Context, release func()) {
+// request. If the cause is ownership.ErrRequestStopped, the child lasts until onStop returns, unless that is nil. The
+// caller must call release.
+func endWith(values, request context.Context, onStop func(child context.Context)) (_ context.Context, release func()) {
 	ctx, cancel := context.WithCancelCause(values)
 	stopTimer := func() {}
 	deadline, hasDeadline := request.Deadline()
 	if hasDeadline {
-		ctx, stopTimer = context.WithDeadline(ctx, deadline.Add(slack))
+		ctx, stopTimer = context.WithDeadline(ctx, deadline)
 	}
 	follow := func() {
 		if err := request.Err(); err == context.Canceled || (err != nil && !hasDeadline) {
@@ -115,26 +111,6 @@ func (s parentSpan) TracerProvider() trace.TracerProvider {
 		return s.provider
 	}
 	return otel.GetTracerProvider()
-}
-
-// grpcTimeoutUnits maps the last character of the header Grpc-Timeout to its unit.
-var grpcTimeoutUnits = map[byte]time.Duration{
-	'H': time.Hour, 'M': time.Minute, 'S': time.Second, 'm': time.Millisecond, 'u': time.Microsecond, 'n': 1,
-}
-
-// callTimeout returns the timeout that a gRPC or Connect client has set. The handler would count it from its own
-// start, which can be seconds after the request has arrived. It is left to the handler to refuse a malformed one.
-func callTimeout(header http.Header) (time.Duration, bool) {
-	digits, unit := header.Get("Connect-Timeout-Ms"), time.Millisecond
-	if text := header.Get("Grpc-Timeout"); text != "" {
-		digits, unit = text[:len(text)-1], grpcTimeoutUnits[text[len(text)-1]]
-	}
-	if digits == "" || unit == 0 {
-		return 0, false
-	}
-	count, err := strconv.ParseInt(digits, 10, 64)
-	timeout := time.Duration(count) * unit
-	return timeout, err == nil && count >= 0 && int64(timeout/unit) == count
 }
 
 // wildcards yields the names of the path values in a pattern. It understands "{name}" and "{name...}" of

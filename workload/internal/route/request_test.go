@@ -14,7 +14,7 @@ func TestHandlerRequest_HidesValuesButKeepsTheCause(t *testing.T) {
 	pointerKey := new(int)
 	ctx := context.WithValue(context.WithValue(t.Context(), tenantKey{}, "alice"), pointerKey, "bob")
 	ctx, cancel := context.WithCancelCause(ctx)
-	ctx, release := endWith(handlerValues(ctx, nil), ctx, 0, nil)
+	ctx, release := endWith(handlerValues(ctx, nil), ctx, nil)
 	defer release()
 	r := handlerRequest(ctx, &http.Request{TLS: new(tls.ConnectionState)})
 	if r.TLS != nil || r.Context().Value(tenantKey{}) != nil || r.Context().Value(pointerKey) != nil {

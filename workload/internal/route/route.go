@@ -131,7 +131,7 @@ func (rt *Route) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	rt.dispatch(w, r, target{route: rt.workload.Name, key: key, attemptID: attemptID})
 }
 
-// dispatch serves or forwards a request. It waits for up to ownerTimeout while it can do neither.
+// dispatch serves or forwards a request. While it can do neither, it waits until ownerTimeout or the request ends.
 func (rt *Route) dispatch(w http.ResponseWriter, r *http.Request, to target) {
 	request := rt.router.config.Requests.Begin(r.Context(), rt.options.Grace)
 	defer request.End()
@@ -162,6 +162,7 @@ func (rt *Route) dispatch(w http.ResponseWriter, r *http.Request, to target) {
 		}
 		select {
 		case <-changed:
+		case <-r.Context().Done():
 		case <-time.After(retryInterval):
 		}
 	}
@@ -205,7 +206,7 @@ func (rt *Route) attempt(w http.ResponseWriter, r *http.Request, to *target, req
 		to.version = max(to.version, newer)
 		return err
 	}
-	ctx, release := endWith(handlerValues(r.Context(), router.config.TracerProvider), r.Context(), 0, nil)
+	ctx, release := endWith(handlerValues(r.Context(), router.config.TracerProvider), r.Context(), nil)
 	defer release()
 	ctx = ownership.InheritPromotion(ctx, r.Context())
 	held, err := router.config.Holds.BeginRequest(ctx, rt.workload, to.key, request)
@@ -222,6 +223,7 @@ func (rt *Route) attempt(w http.ResponseWriter, r *http.Request, to *target, req
 	rt.serveLocally(w, r, held, request)
 	waited, latency := time.Duration(canceledAfter.Load()), time.Since(start)
 	manager.Meter().Observe(latency, latency-cmp.Or(waited, latency))
+	awaitExpiry(r.Context(), 0)
 	return nil
 }
 
