@@ -46,8 +46,17 @@ func clientProtocol(r *http.Request) protocol {
 		return p
 	case r.Header.Get("Connect-Protocol-Version") != "" || r.URL.Query().Get("connect") == "v1":
 		return connectUnary
+	case isEventSource(r):
+		return eventStream
 	}
 	return plainHTTP
+}
+
+// isEventSource reports whether a request looks like that of a browser's EventSource. A client that posts, or that
+// accepts other types too, as one of MCP does, reads the status, and would take 200 for a success.
+func isEventSource(r *http.Request) bool {
+	accept := r.Header["Accept"]
+	return r.Method == http.MethodGet && len(accept) == 1 && accept[0] == "text/event-stream"
 }
 
 // hasMessages reports whether a body consists of the messages that parseMessage understands.
@@ -90,7 +99,19 @@ func (f failure) respond(w http.ResponseWriter, r *http.Request) {
 	if f.status == http.StatusServiceUnavailable {
 		header.Set("Retry-After", "1")
 	}
-	switch p := clientProtocol(r); p {
+	p := clientProtocol(r)
+	if p == eventStream && !f.isTemporary() {
+		p = plainHTTP // The status stops an EventSource, which would otherwise repeat its mistake forever.
+	}
+	switch p {
+	case eventStream:
+		// An EventSource reconnects after the end of a stream, but any other status closes it permanently. The stream
+		// has only a comment. A "retry" field would replace the delay that the handler has set in an earlier stream.
+		header.Del("Content-Length")
+		header.Set("Content-Type", "text/event-stream")
+		header.Set("Cache-Control", "no-store")
+		w.WriteHeader(http.StatusOK)
+		fmt.Fprintf(w, ": %d %s\n\n", f.status, strings.Join(strings.Fields(f.message()), " "))
 	case grpc, grpcWeb, grpcWebText:
 		// The status is in the header. A gRPC client retries only a call that has no header apart from its status.
 		header.Set("Content-Type", r.Header.Get("Content-Type"))
@@ -111,6 +132,12 @@ func (f failure) respond(w http.ResponseWriter, r *http.Request) {
 	default:
 		http.Error(w, f.message(), f.status)
 	}
+}
+
+// isTemporary reports whether the same request may succeed later.
+func (f failure) isTemporary() bool {
+	return f.status == http.StatusBadGateway || f.status == http.StatusServiceUnavailable ||
+		f.status == http.StatusGatewayTimeout
 }
 
 // endMessages ends a body for which hasMessages is true, after a complete message.
