@@ -3,6 +3,7 @@
 # usage: compose.sh up|down
 set -euo pipefail
 cd "$(dirname "$0")/.."
+source scripts/unset-variables.sh
 
 compose=(docker compose)
 docker compose version >/dev/null 2>&1 || compose=(docker-compose)

@@ -3,6 +3,7 @@
 # It needs the Debian packages wine, wine64 and binutils-mingw-w64-x86-64.
 set -euo pipefail
 cd "$(dirname "$0")/.."
+source scripts/unset-variables.sh
 
 for tool in wine x86_64-w64-mingw32-ld; do
 	command -v $tool >/dev/null || {

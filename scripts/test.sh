@@ -7,6 +7,7 @@
 #   scripts/test.sh help           # lists the tiers and steps
 set -euo pipefail
 cd "$(dirname "$0")/.."
+source scripts/unset-variables.sh
 
 quick="vet components features"
 ci="lint system race crashes+redis alerts" # crashes and redis mostly wait

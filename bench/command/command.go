@@ -11,6 +11,7 @@ import (
 	"io"
 	"os"
 	"os/signal"
+	"slices"
 	"strings"
 	"syscall"
 
@@ -59,6 +60,7 @@ func Main(groups []Group, systems []cluster.System) {
 	if name := os.Getenv(cluster.ServeVariable); name != "" {
 		status = p.exitStatus(p.serve(ctx, name))
 	} else {
+		p.ignored = ignoreVariables()
 		status = p.run(ctx, os.Args[1:])
 	}
 	stop()
@@ -69,6 +71,22 @@ type program struct {
 	groups         []Group
 	systems        []cluster.System
 	stdout, stderr io.Writer
+	ignored        []string // see Env.Ignored
+}
+
+// ignoreVariables returns the cluster.Variables that are set, and removes them, because the harness's own clients would
+// read some. It keeps the credentials for the user's own cluster, which only the flags that name such a cluster use.
+func ignoreVariables() (set []string) {
+	credentials := []string{"CLUSTERKIT_TOKEN", "CLUSTERKIT_CA", "CLUSTERKIT_CERT", "CLUSTERKIT_KEY"}
+	for _, name := range cluster.Variables() {
+		if os.Getenv(name) != "" {
+			set = append(set, name)
+		}
+		if !slices.Contains(credentials, name) {
+			_ = os.Unsetenv(name) // The name is valid.
+		}
+	}
+	return set
 }
 
 func (p program) serve(ctx context.Context, name string) error {
@@ -122,12 +140,16 @@ func (p program) run(ctx context.Context, args []string) int {
 		line = []string{p.groups[0].Commands[0].Name}
 	}
 	title := strings.Join(append([]string{"bench"}, args...), " ")
-	env := &Env{Report: report.New(title), Logf: report.Progress(p.stderr), Seed: 1, program: p}
+	env := &Env{Report: report.New(title), Logf: report.Progress(p.stderr), Seed: 1, Ignored: p.ignored, program: p}
 	run, err := p.parse(line, env, &output)
 	if errors.Is(err, flag.ErrHelp) {
 		return 0
 	} else if err != nil {
 		return exitUsage
+	}
+	if len(p.ignored) > 0 {
+		env.Logf("the harness's nodes ignore %s; to pass a variable on, put %s before its name",
+			strings.Join(p.ignored, ", "), cluster.PassPrefix)
 	}
 	if baseline.commit != "" {
 		baseline.args = line

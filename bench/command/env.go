@@ -30,6 +30,8 @@ type Env struct {
 	Logf func(format string, args ...any)
 	// Seed is the value of the -seed flag.
 	Seed uint64
+	// Ignored names the variables of a cluster that the user has set, and that no process of the harness inherits.
+	Ignored []string
 
 	program program
 	mu      sync.Mutex

@@ -6,7 +6,6 @@ import (
 	"errors"
 	"fmt"
 	"os"
-	"os/exec"
 	"strconv"
 	"sync/atomic"
 	"time"
@@ -87,8 +86,7 @@ func (o *archiveOptions) writeBulk(ctx context.Context, t *command.Trial) (int64
 func checkListed(ctx context.Context, a *cluster.Archiver, since time.Time, want int64) error {
 	var listed lineCounter
 	var stderr bytes.Buffer
-	//#nosec G204 -- a program of this checkout
-	changes := exec.CommandContext(ctx, a.Args[0], "table", "changes", a.Dir, bulkTable,
+	changes := cluster.Command(ctx, a.Args[0], "table", "changes", a.Dir, bulkTable,
 		"--since", since.Format(time.RFC3339Nano))
 	changes.Stdout, changes.Stderr = &listed, &stderr
 	if err := changes.Run(); err != nil || int64(listed) != want {

@@ -6,8 +6,6 @@ import (
 	"fmt"
 	"math/rand/v2"
 	"net/url"
-	"os"
-	"os/exec"
 	"path/filepath"
 	"runtime"
 	"strings"
@@ -114,8 +112,8 @@ func (d *demo) showTable(ctx context.Context) error {
 	d.step("Looking at the table with the CLI")
 	for _, args := range []string{"table list", "table scan " + demoTable + " --limit 3"} {
 		d.detail("$ clusterkit %s", args)
-		cmd := exec.CommandContext(ctx, d.cli, strings.Fields(args)...) //#nosec G204 -- this program has built it
-		cmd.Env = append(os.Environ(), "CLUSTERKIT_ADDR="+d.Nodes()[0].Addr(cluster.HTTP))
+		cmd := cluster.Command(ctx, d.cli, strings.Fields(args)...)
+		cmd.Env = append(cmd.Env, "CLUSTERKIT_ADDR="+d.Nodes()[0].Addr(cluster.HTTP))
 		output, err := cmd.CombinedOutput()
 		if err != nil {
 			return fmt.Errorf("clusterkit %s: %w: %s", args, err, output)
@@ -165,14 +163,19 @@ func (d *demo) showInstructions() {
 	d.detail("  %s", first.Token())
 
 	setup := fmt.Sprintf(`export PATH="%s:$PATH" CLUSTERKIT_ADDR=%s`, filepath.Dir(d.cli), first.Addr(cluster.HTTP))
+	unset := "unset " + strings.Join(d.Ignored, " ")
 	kill := "kill -9"
 	if runtime.GOOS == "windows" {
 		setup = fmt.Sprintf(`$env:PATH = "%s;$env:PATH"; $env:CLUSTERKIT_ADDR = "%s"`,
 			filepath.Dir(d.cli), first.Addr(cluster.HTTP))
+		unset = "Remove-Item -ErrorAction Ignore env:" + strings.Join(d.Ignored, ", env:")
 		kill = "taskkill /F /PID"
 	}
 	d.detail("")
 	d.detail("To use the CLI, run this in another terminal:")
+	if len(d.Ignored) > 0 { // That terminal probably has them too.
+		d.detail("  %s", unset)
+	}
 	d.detail("  %s", setup)
 	d.detail("  clusterkit table list")
 	d.detail("  clusterkit table get %s %q", demoTable, d.keys[0])

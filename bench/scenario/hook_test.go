@@ -10,7 +10,7 @@ import (
 func TestForm_ReportsTheHookAfterAJoinAndAKill(t *testing.T) {
 	file := filepath.Join(t.TempDir(), "form.json")
 	const args = "form -system plain -nodes 4 -partitions 20 -joins 1 -kill -heal-after 3s -o "
-	if output, err := runStoreCommand(t, args+file, "MIN_LEASE=1.5s"); err != nil {
+	if output, err := runStoreCommand(t, args+file, "BENCH_MIN_LEASE=1.5s"); err != nil {
 		t.Fatalf("%v:\n%s", err, output)
 	}
 	run, err := report.Load(file)

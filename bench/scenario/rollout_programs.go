@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"os/exec"
 	"path/filepath"
 	"slices"
 	"strings"
@@ -53,8 +52,7 @@ func (r *rollout) checkBackup(ctx context.Context) error {
 		if err != nil {
 			return err
 		}
-		//#nosec G204 -- a program of this checkout
-		if output, err := exec.CommandContext(ctx, r.newCLI, "verify-backup", path).CombinedOutput(); err != nil {
+		if output, err := cluster.Command(ctx, r.newCLI, "verify-backup", path).CombinedOutput(); err != nil {
 			return fmt.Errorf("verify the backup from %s: %w: %s", n.ID, err, output)
 		}
 	}

@@ -75,6 +75,18 @@ func TestRun_DrivesADeployedCluster(t *testing.T) {
 	}
 }
 
+func TestHarness_IgnoresTheVariablesOfTheUsersCluster(t *testing.T) {
+	var env []string
+	for _, name := range cluster.Variables() {
+		env = append(env, name+"=of-the-user")
+	}
+	for _, args := range []string{"demo -limit 20", "run -secret -workload write -rate 50 -keys 50 -duration 1s"} {
+		if output, err := runStoreCommand(t, args, env...); err != nil || !strings.Contains(output, "ignore NODE_ID") {
+			t.Errorf("%s: got error %v, want success and the names of the variables:\n%s", args, err, output)
+		}
+	}
+}
+
 // interruptRun does what Ctrl-C does to "bench run | tee": it closes the output, and interrupts the program.
 func interruptRun(t *testing.T, addr string, env ...string) {
 	if runtime.GOOS == "windows" {

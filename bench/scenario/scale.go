@@ -6,7 +6,6 @@ import (
 	"errors"
 	"fmt"
 	"os"
-	"os/exec"
 	"path/filepath"
 	"runtime"
 	"slices"
@@ -74,9 +73,8 @@ func runVirtual(ctx context.Context, env *command.Env, args ...string) error {
 	if err := cmp.Or(buildErr, dirErr); err != nil {
 		return err
 	}
-	//#nosec G204 -- the program is our own
-	cmd := exec.CommandContext(ctx, program, append(args, "-dir", dir)...)
-	cmd.Env = append(os.Environ(), "GOTMPDIR="+dir) // Package clustertest keeps the nodes' data there.
+	cmd := cluster.Command(ctx, program, append(args, "-dir", dir)...)
+	cmd.Env = append(cmd.Env, "GOTMPDIR="+dir) // Package clustertest keeps the nodes' data there.
 	if output, err := cmd.CombinedOutput(); err != nil {
 		return fmt.Errorf("%w\n%s", err, output)
 	}

@@ -1,6 +1,8 @@
 # shellcheck shell=bash
 # The part that run.sh and rollout.sh share. It ends their processes and deletes their files when they exit.
 
+source ../../scripts/unset-variables.sh
+
 dir=$(mktemp -d)
 pids=()
 cleanup() {

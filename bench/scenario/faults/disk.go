@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"net/http"
 	"os"
-	"os/exec"
 	"path/filepath"
 	"strings"
 	"time"
@@ -205,8 +204,8 @@ func shareDirectory(t *trial) {
 	n := t.follower()
 	ctx, cancel := context.WithTimeout(t.ctx, exitTimeout)
 	defer cancel()
-	second := exec.CommandContext(ctx, n.Args[0]) //#nosec G204 -- the node program
-	second.Env = append(os.Environ(), "NODE_ID="+n.ID, "DATA_DIR="+n.DataPath(),
+	second := cluster.Command(ctx, n.Args[0])
+	second.Env = append(second.Env, "NODE_ID="+n.ID, "DATA_DIR="+n.DataPath(),
 		"JOIN_ADDR="+t.Nodes()[0].Addr(cluster.HTTP), "HTTP_ADDR=127.0.0.1:8080", "RAFT_ADDR=127.0.0.1:9001",
 		"GOSSIP_ADDR=127.0.0.1:10001", "KV_ADDR=127.0.0.1:8180")
 	output, err := second.CombinedOutput()

@@ -76,10 +76,9 @@ type lab struct {
 
 // bash prepares a script that can run clusterkit and kubectl. It runs in the lab's directory.
 func (l *lab) bash(ctx context.Context, script string, args ...string) *exec.Cmd {
-	//#nosec G204 -- the scripts are constants
-	cmd := exec.CommandContext(ctx, "bash", append([]string{"-c", script, "bash"}, args...)...)
+	cmd := cluster.Command(ctx, "bash", append([]string{"-c", script, "bash"}, args...)...)
 	cmd.Dir = l.dir
-	cmd.Env = append(os.Environ(), "K="+l.dir, "KUBECONFIG="+filepath.Join(l.dir, "pki", "kubeconfig"),
+	cmd.Env = append(cmd.Env, "K="+l.dir, "KUBECONFIG="+filepath.Join(l.dir, "pki", "kubeconfig"),
 		"PATH="+filepath.Join(l.dir, "bin")+":"+os.Getenv("PATH"))
 	return cmd
 }

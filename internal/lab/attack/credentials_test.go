@@ -10,7 +10,6 @@ import (
 	"fmt"
 	"log/slog"
 	"os"
-	"os/exec"
 	"path/filepath"
 	"strings"
 	"testing"
@@ -172,7 +171,7 @@ func runCLI(t *testing.T, args ...string) (string, error) {
 	program, err := cluster.Build(t.Context(), cluster.CLIProgram)
 	must(t, err)
 	var stderr bytes.Buffer
-	cmd := exec.CommandContext(t.Context(), program, args...)
+	cmd := cluster.Command(t.Context(), program, args...)
 	cmd.Stderr = &stderr
 	output, err := cmd.Output()
 	if err != nil {

@@ -6,7 +6,6 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
-	"os/exec"
 	"path/filepath"
 	"time"
 )
@@ -49,8 +48,7 @@ func (a *Archiver) WaitRestorable(ctx context.Context, at time.Time) (timeline T
 	defer cancel()
 	err = Poll(ctx, "the archiver whose log is "+a.Log, func() error {
 		var stderr bytes.Buffer
-		//#nosec G204 -- a program of this checkout
-		verify := exec.CommandContext(ctx, a.Args[0], "verify-backup", a.Dir, "--output", "json")
+		verify := Command(ctx, a.Args[0], "verify-backup", a.Dir, "--output", "json")
 		verify.Stderr = &stderr
 		output, err := verify.Output()
 		if err != nil {

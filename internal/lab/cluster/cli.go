@@ -7,7 +7,6 @@ import (
 	"fmt"
 	"io"
 	"os"
-	"os/exec"
 	"slices"
 )
 
@@ -19,9 +18,9 @@ func (n *Node) RunCLI(ctx context.Context, stdout io.Writer, args ...string) err
 		return err
 	}
 	var stderr bytes.Buffer
-	cmd := exec.CommandContext(ctx, program, args...) //#nosec G204 -- a program of this checkout
+	cmd := Command(ctx, program, args...)
 	cmd.Args = append(cmd.Args, n.cliFlags()...)
-	cmd.Env = append(os.Environ(), "CLUSTERKIT_TOKEN="+n.Token())
+	cmd.Env = append(cmd.Env, "CLUSTERKIT_TOKEN="+n.Token())
 	cmd.Stdout = stdout
 	cmd.Stderr = &stderr
 	if err := cmd.Run(); err != nil {

@@ -39,7 +39,7 @@ type Process struct {
 	reaper  sync.WaitGroup
 }
 
-// Setenv sets a variable for later starts. The process also inherits this program's environment.
+// Setenv sets a variable for later starts. The process also gets the environment of Environ.
 func (p *Process) Setenv(name, value string) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -60,7 +60,7 @@ func (p *Process) Start() error {
 	defer func() { _ = log.Close() }()
 	args := slices.Concat(p.Wrapper, p.Args)
 	cmd := exec.Command(args[0], args[1:]...) //#nosec G204 -- the caller chooses the program
-	cmd.Env = append(os.Environ(), p.env...)
+	cmd.Env = append(Environ(), p.env...)
 	cmd.Stdout, cmd.Stderr = log, log
 	cmd.SysProcAttr = childAttributes()
 	if err := p.launch(cmd); err != nil {

@@ -9,7 +9,6 @@ import (
 	"encoding/base64"
 	"fmt"
 	"os"
-	"os/exec"
 	"path/filepath"
 )
 
@@ -33,7 +32,7 @@ func runLocalCommand(ctx context.Context, args ...string) ([]byte, error) {
 		return nil, err
 	}
 	var stderr bytes.Buffer
-	cmd := exec.CommandContext(ctx, cli, args...) //#nosec G204 -- our own command
+	cmd := Command(ctx, cli, args...)
 	cmd.Stderr = &stderr
 	output, err := cmd.Output()
 	if err != nil {
