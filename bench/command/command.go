@@ -139,8 +139,9 @@ func (p program) run(ctx context.Context, args []string) int {
 	if len(line) == 0 {
 		line = []string{p.groups[0].Commands[0].Name}
 	}
-	title := strings.Join(append([]string{"bench"}, args...), " ")
-	env := &Env{Report: report.New(title), Logf: report.Progress(p.stderr), Seed: 1, Ignored: p.ignored, program: p}
+	env := &Env{
+		Report: report.New(titleOf(args)), Logf: report.Progress(p.stderr), Seed: 1, Ignored: p.ignored, program: p,
+	}
 	run, err := p.parse(line, env, &output)
 	if errors.Is(err, flag.ErrHelp) {
 		return 0
@@ -170,7 +171,7 @@ func (p program) parse(line []string, env *Env, output *outputFlags) (Run, error
 		p.exitStatus(err)
 		return nil, err
 	}
-	flags := Flags{flag.NewFlagSet("bench "+command.Name, flag.ContinueOnError), p.systems, make(map[string]int)}
+	flags := NewFlags(flag.NewFlagSet("bench "+command.Name, flag.ContinueOnError), p.systems)
 	flags.SetOutput(p.stderr)
 	output.declare(flags.FlagSet)
 	flags.Uint64Var(&env.Seed, "seed", env.Seed, "seed for workloads and faults")

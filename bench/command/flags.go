@@ -20,6 +20,11 @@ type Flags struct {
 	minimums map[string]int
 }
 
+// NewFlags wraps a set of flags. The systems are those that its flags can select.
+func NewFlags(set *flag.FlagSet, systems []cluster.System) Flags {
+	return Flags{set, systems, make(map[string]int)}
+}
+
 // AtLeast sets the smallest value of a numeric flag. A minimum of 0 also lets a list be empty.
 func (f Flags) AtLeast(name string, minimum int) { f.minimums[name] = minimum }
 

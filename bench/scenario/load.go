@@ -98,7 +98,7 @@ func (l load) report(t *command.Trial, s workload.Summary) {
 // measureUnderFault runs the load, with the fault on the owner of the first key between the margins.
 func (l load) measureUnderFault(ctx context.Context, t *command.Trial, f fault.Fault) error {
 	// Requests that hang on a failed node must leave enough workers to keep up the rate.
-	l.plan.Workers = max(l.plan.Workers, min(int(l.plan.Rate*l.duration.Seconds()), 20*openLoopWorkers))
+	l.plan.Workers = max(l.plan.Workers, min(int(l.plan.Rate*l.duration.Seconds()), maxOpenLoopWorkers))
 	config, operation, prepareErr := l.kind.Prepare(l.plan, t.Client)
 	owner, ownersErr := t.Owners(ctx)
 	epochsBefore, epochsErr := sumEpochs(ctx, t.Cluster)
@@ -142,22 +142,28 @@ func (l load) measureUnderFault(ctx context.Context, t *command.Trial, f fault.F
 	return nil
 }
 
-// plotTimeline plots the throughput and the latency in equal intervals. An operation counts when it completes.
+// plotTimeline plots the throughput and the latency through a fault.
 func plotTimeline(t *command.Trial, name string, result workload.Result, injected time.Time, lasted time.Duration) {
+	plot := report.Plot{X: "seconds since the fault began; it lasts for the shaded time", ShadeUntil: lasted.Seconds()}
+	plotOverTime(t, "through a fault: "+name, plot, result, injected)
+}
+
+// plotOverTime plots the throughput and the latency in equal intervals. An operation counts when it completes.
+// plot describes the x axis, which is 0 at the given time.
+func plotOverTime(t *command.Trial, subject string, plot report.Plot, result workload.Result, zero time.Time) {
 	const intervals = 90
 	width := result.To.Sub(result.From) / intervals
 	var throughput, latency [][2]float64
 	for i := range time.Duration(intervals) {
 		from := result.From.Add(i * width)
 		completed := result.CompletedBetween(from, from.Add(width))
-		x := from.Add(width / 2).Sub(injected).Seconds()
+		x := from.Add(width / 2).Sub(zero).Seconds()
 		throughput = append(throughput, [2]float64{x, completed.PerSecond()})
 		latency = append(latency, [2]float64{x, milliseconds(completed.Percentile(99))})
 	}
-	plot := report.Plot{X: "seconds since the fault began; it lasts for the shaded time", ShadeUntil: lasted.Seconds()}
-	plot.Title, plot.Y = "Throughput through a fault: "+name, "operations/s"
+	plot.Title, plot.Y = "Throughput "+subject, "operations/s"
 	t.AddCurve(plot, "", throughput)
-	plot.Title, plot.Y, plot.LogY = "Latency through a fault: "+name, "p99, ms", true
+	plot.Title, plot.Y, plot.LogY = "Latency "+subject, "p99, ms", true
 	t.AddCurve(plot, "", latency)
 }
 

@@ -25,6 +25,8 @@ const (
 	defaultCallers = 64
 	// openLoopWorkers limits the operations in flight in a load with a fixed rate.
 	openLoopWorkers = 1024
+	// maxOpenLoopWorkers replaces that limit if operations may hang on a failed node.
+	maxOpenLoopWorkers = 20 * openLoopWorkers
 	// loadWarmup precedes a load without a fault, and is not measured.
 	loadWarmup = 500 * time.Millisecond
 )
@@ -45,9 +47,13 @@ var runTargets = []struct {
 	{"statemachine", "table", "overwrite, 64 callers", 0, 0.8},
 }
 
+// ownClusterFlags apply only to a cluster that the harness starts.
+var ownClusterFlags = []string{"system", "nodes", "partitions", "tls", "secret", "fault", "round-trip"}
+
 type runOptions struct {
 	command.Rounds
 	deployed         system.Deployed
+	service          service
 	kinds            []workload.Kind
 	faults           []fault.Fault
 	callers, rates   []int
@@ -61,7 +67,7 @@ type runOptions struct {
 func runCommand(peers Peers) command.Command {
 	return command.Command{
 		Name:    "run",
-		Summary: "measure any workloads on any systems, or on a deployed cluster, with or without faults",
+		Summary: "measure any workloads on any systems with or without faults, a deployed table, or a URL",
 		Setup: func(flags command.Flags) command.Run {
 			return setUpRun(flags, append(workload.Kinds(), peers.Kinds...))
 		},
@@ -79,7 +85,7 @@ func setUpRun(flags command.Flags, kinds []workload.Kind) command.Run {
 	flags.Numbers(&o.rates, "rate", "", "operations per second in an open loop")
 	flags.BoolVar(&o.Spec.TLS, "tls", false, "secure ClusterKit nodes with certificate files")
 	flags.BoolVar(&o.Spec.Secret, "secret", false, "secure ClusterKit nodes with a secret")
-	flags.IntVar(&o.keys, "keys", 0, "number of keys (default: depends on the workload)")
+	flags.IntVar(&o.keys, "keys", 0, "number of keys (default: depends on the workload; 10000 with -url)")
 	flags.IntVar(&o.valueSize, "value-size", 100, "value size in bytes")
 	flags.DurationVar(&o.duration, "duration", 10*time.Second, "length of each load")
 	flags.DurationVar(&o.margin, "margin", 0, "time before and after a fault (default: a third of -duration)")
@@ -87,7 +93,14 @@ func setUpRun(flags command.Flags, kinds []workload.Kind) command.Run {
 	addrs := flags.String("addr", "", "measure the deployed cluster with these comma-separated HTTP `addresses`")
 	flags.StringVar(&o.deployed.Table, "table", "kv", "with -addr, the `name` of a table of strings")
 	flags.BoolVar(&o.deployed.TokenInClear, "token-in-clear", false, "with -addr, send the token without TLS")
+	o.service.declare(flags)
 	return func(ctx context.Context, env *command.Env) error {
+		if flags.IsSet("url") {
+			return o.measureService(ctx, env, flags)
+		}
+		if i := slices.IndexFunc(serviceFlags, flags.IsSet); i >= 0 {
+			return fmt.Errorf("-%s applies only to your own service: add -url", serviceFlags[i])
+		}
 		if err := o.useDeployed(flags, *addrs); err != nil {
 			return err
 		}
@@ -103,7 +116,7 @@ func (o *runOptions) useDeployed(flags command.Flags, addrs string) error {
 		}
 		return nil
 	}
-	for _, name := range []string{"system", "nodes", "partitions", "tls", "secret", "fault", "round-trip"} {
+	for _, name := range ownClusterFlags {
 		if flags.IsSet(name) {
 			return fmt.Errorf("-%s applies only to a cluster that the harness starts: remove it or -addr", name)
 		}

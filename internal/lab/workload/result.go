@@ -122,3 +122,24 @@ func (r Result) LongestGap() time.Duration {
 	}
 	return max(longest, r.To.Sub(previous))
 }
+
+// Bursts returns the failed operations in groups. A group ends when no operation has failed for the quiet time. Its
+// period lasts from the earliest start of its operations to their latest end.
+func (r Result) Bursts(quiet time.Duration) (bursts []Result) {
+	failed := r.Failed().Samples
+	slices.SortStableFunc(failed, func(a, b Sample) int { return a.Start.Compare(b.Start) })
+	for _, s := range failed {
+		if len(bursts) == 0 || s.Start.Sub(bursts[len(bursts)-1].To) >= quiet {
+			bursts = append(bursts, Result{From: s.Start})
+		}
+		last := &bursts[len(bursts)-1]
+		last.Samples = append(last.Samples, s)
+		if s.End().After(last.To) {
+			last.To = s.End()
+		}
+	}
+	for _, burst := range bursts {
+		slices.SortFunc(burst.Samples, func(a, b Sample) int { return a.End().Compare(b.End()) })
+	}
+	return bursts
+}

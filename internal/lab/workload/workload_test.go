@@ -5,6 +5,7 @@ import (
 	"compress/gzip"
 	"context"
 	"errors"
+	"slices"
 	"testing"
 	"time"
 
@@ -108,5 +109,21 @@ func TestSummary_CountsThroughputByCompletion(t *testing.T) {
 	}
 	if got := result.Summary(); got.PerSecond != 1 || got.Max != 3*time.Second {
 		t.Errorf("got %+v, want 1 operation per second and all latencies", got)
+	}
+}
+
+func TestBursts_EndAfterAQuietTime(t *testing.T) {
+	var zero time.Time
+	failure := func(start, latency time.Duration) Sample {
+		return Sample{Start: zero.Add(start), Latency: latency, Err: context.DeadlineExceeded}
+	}
+	// The third failure is a timeout, which spans the first two.
+	result := Result{Samples: []Sample{failure(2, 1), failure(20, 1), failure(1, 30), {}, failure(41, 2)}}
+	var got [][3]int
+	for _, burst := range result.Bursts(10) {
+		got = append(got, [3]int{int(burst.From.Sub(zero)), int(burst.To.Sub(zero)), burst.Count()})
+	}
+	if want := [][3]int{{1, 31, 3}, {41, 43, 1}}; !slices.Equal(got, want) {
+		t.Errorf("got the starts, ends and counts %v, want %v", got, want)
 	}
 }
