@@ -23,7 +23,7 @@
 // # The protocol, for other languages
 //
 // A client fetches the topology, hashes the key, and sends the request. http/openapi.yaml describes the endpoints,
-// and docs/client.py finds the owner of a key in Python. Test your client with the vectors in ring/testdata and
+// and docs/client.py is such a client in Python, without tunnels. Test yours with the vectors in ring/testdata and
 // client/testdata.
 //
 // GET /cluster on any node returns the topology. Keep the one with the highest cluster.version, and reject one with
@@ -47,9 +47,13 @@
 // response has that ID in Clusterkit-Refused. Status 503 alone proves nothing, because a handler may relay it. If the
 // connection breaks, or the topology shows the node as failed, stop waiting: the outcome is unknown.
 //
+// A request on a connection that the node has closed has an unknown outcome too. So check that an idle connection is
+// still open before you reuse it, and open new ones when the node's incarnation changes, which means a restart.
+//
 // To follow changes, a client with version 54 asks for /cluster?version=54&wait=30s, which responds as soon as a newer
 // topology exists. Keep two such polls open on different nodes, because a hung node cannot report its own failover.
-// Back off if a poll ends early without a new topology. Also fetch the topology whenever an attempt fails.
+// Back off if a poll ends early without a new topology. Also fetch the topology whenever an attempt fails. Send the
+// last ETag in If-None-Match, and an unchanged topology costs only status 304.
 //
 // Nodes that send the header Clusterkit-Forwarding with the topology can forward connections. Before you send a token
 // to a node's ip, ask GET /identity whether that address leads to the node. If not, open a tunnel with
