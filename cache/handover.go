@@ -1,14 +1,13 @@
 package cache
 
 import (
-	"cmp"
 	"context"
-	"maps"
 	"sync"
 	"time"
 
 	"github.com/skshohagmiah/clusterkit/internal/attach"
 	"github.com/skshohagmiah/clusterkit/internal/topology"
+	"github.com/skshohagmiah/clusterkit/internal/transport/exchange"
 	"github.com/skshohagmiah/clusterkit/internal/util/wakeup"
 )
 
@@ -150,15 +149,13 @@ type outbox struct {
 
 	// mu is held during a scan of the shard.
 	mu     sync.Mutex
-	offers map[term]*offer
+	offers exchange.Offers[term, item]
 }
 
-type offer struct {
-	items []item
-	// bytes is the size of items.
-	bytes int64
-	// made is when the offer was made. touched is when it was made, or last asked for.
-	made, touched time.Time
+func newOutbox(host attach.View, maxBytes int64) *outbox {
+	out := &outbox{host: host, maxBytes: maxBytes}
+	out.offers.Size, out.offers.Idle, out.offers.Lifetime = item.bytes, offerTimeout, copyTimeout
+	return out
 }
 
 // collect takes the entries of ended terms from the shard, and frees those that no node will copy. It returns the
@@ -167,31 +164,14 @@ func (out *outbox) collect() int {
 	out.mu.Lock()
 	defer out.mu.Unlock()
 	t, self := out.host.Topology(), out.host.ID()
-	room := out.maxBytes
-	for _, o := range out.offers {
-		room -= o.bytes
-	}
+	room := out.maxBytes - out.offers.Bytes()
 	out.shard.release(func(held term) bool { return held.hasEnded(t) }, func(ended term, it item) {
-		if !mayHaveHeir(self, ended.epoch, t.Partitions[ended.partition]) || it.bytes() > room {
-			return
+		if mayHaveHeir(self, ended.epoch, t.Partitions[ended.partition]) && it.bytes() <= room {
+			out.offers.Add(ended, it)
+			room -= it.bytes()
 		}
-		o := out.offers[ended]
-		if o == nil {
-			o = new(offer)
-			out.offers[ended] = o
-		}
-		o.items = append(o.items, it)
-		o.bytes += it.bytes()
-		room -= it.bytes()
 	})
-	now := time.Now()
-	for _, o := range out.offers {
-		o.made, o.touched = cmp.Or(o.made, now), cmp.Or(o.touched, now) // The scan may have taken long.
-	}
-	maps.DeleteFunc(out.offers, func(_ term, o *offer) bool {
-		return now.Sub(o.touched) >= offerTimeout || now.Sub(o.made) >= copyTimeout
-	})
-	return len(out.offers)
+	return out.offers.Expire()
 }
 
 // mayHaveHeir reports whether another node may ask for the entries that a node had in an ended epoch of p. If p has
@@ -203,20 +183,11 @@ func mayHaveHeir(owner string, epoch uint64, p *topology.Partition) bool {
 // take removes the next entries of a term that has ended, and returns them as a response. The last one has no entries.
 func (out *outbox) take(ended term) response {
 	out.collect()
-	out.mu.Lock()
-	defer out.mu.Unlock()
-	o := out.offers[ended]
-	if o == nil || len(o.items) == 0 {
-		delete(out.offers, ended)
-		return newResponse(statusOK, nil)
-	}
-	o.touched = time.Now()
-	r, taken := encodeItems(o.items, o.touched)
-	for _, it := range o.items[:taken] {
-		o.bytes -= it.bytes()
-	}
-	clear(o.items[:taken])
-	o.items = o.items[taken:]
+	r := newResponse(statusOK, nil)
+	out.offers.Take(ended, func(items []item) (used int) {
+		r, used = encodeItems(items, time.Now())
+		return used
+	})
 	return r
 }
 

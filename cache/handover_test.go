@@ -171,11 +171,8 @@ func TestHandover_OffersEndAtTheirLimits(t *testing.T) {
 	inBubble(t, func(t *testing.T) {
 		const maxEntries = 10_000
 		moved := []*topology.Partition{{Primary: "b", Epoch: 2}, {Primary: "b", Epoch: 2}}
-		out := &outbox{
-			host:  &fixedView{topology: &topology.Topology{Partitions: moved}},
-			shard: newShard(Options{MaxBytes: 64 << 20}, new(counters)), maxBytes: maxEntries * 1000,
-			offers: make(map[term]*offer),
-		}
+		out := newOutbox(&fixedView{topology: &topology.Topology{Partitions: moved}}, maxEntries*1000)
+		out.shard = newShard(Options{MaxBytes: 64 << 20}, new(counters))
 		defer out.shard.close()
 		offered := 0
 		for partition := range moved { // The shard fills up again, and loses another partition.
@@ -184,7 +181,10 @@ func TestHandover_OffersEndAtTheirLimits(t *testing.T) {
 				out.shard.adopt(numberedItem(i), ended)
 			}
 			out.collect()
-			offered += len(out.offers[ended].items)
+			out.offers.Take(ended, func(items []item) (used int) {
+				offered += len(items)
+				return 0
+			})
 		}
 		if offered != maxEntries {
 			t.Errorf("the offers have %d entries, want %d", offered, maxEntries)

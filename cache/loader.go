@@ -8,6 +8,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/skshohagmiah/clusterkit/internal/transport/exchange"
 	"github.com/skshohagmiah/clusterkit/internal/util/guard"
 	"github.com/skshohagmiah/clusterkit/internal/util/wakeup"
 )
@@ -30,7 +31,7 @@ type loader struct {
 	options  Options
 	counters *counters
 	logger   *slog.Logger
-	workers  *workers
+	workers  *exchange.Workers
 
 	mu    sync.Mutex
 	slots slots
@@ -97,14 +98,14 @@ func (x *load) limit(timeoutErr error) {
 func (x *load) begin() {
 	if x.ctx != nil {
 		if !x.stopWatching() { // The wait has just ended the load.
-			x.loader.workers.run(x.parent, x.release)
+			x.loader.workers.Run(x.parent, x.release)
 			return
 		}
 		x.cancel()
 	}
 	x.started = time.Now()
 	x.limit(errLoadTimeout)
-	x.loader.workers.run(x.parent, x.run)
+	x.loader.workers.Run(x.parent, x.run)
 }
 
 type loadKey struct{}
@@ -208,7 +209,7 @@ func (l *loader) responseFor(value []byte, err error) response {
 func (l *loader) wait() {
 	ctx, cancel := context.WithTimeout(context.Background(), loaderStopTimeout)
 	defer cancel()
-	if !l.workers.wait(ctx) {
+	if !l.workers.Wait(ctx) {
 		running, _ := l.count()
 		l.logger.Warn("cache loaders are still running after the node stopped", "count", running)
 	}

@@ -3,28 +3,10 @@ package cache
 import (
 	"context"
 
-	"github.com/skshohagmiah/clusterkit/internal/attach"
 	"github.com/skshohagmiah/clusterkit/internal/transport/rpc"
 )
 
 // This file has the owner's side of a service.
-
-func (s *service) accept() {
-	for {
-		conn, err := s.listener.Accept()
-		if err != nil {
-			return // The listener fails only when it is closed.
-		}
-		caller := conn.(attach.Stream).NodeID()
-		handler := rpc.Handler{Handle: func(call *rpc.Request) { s.handle(call, caller) }}
-		started := s.tasks.Go(func() {
-			_ = rpc.Serve(s.tasks.Context(), conn, handler) // The other node dials again.
-		})
-		if !started {
-			_ = conn.Close()
-		}
-	}
-}
 
 // handle serves a request of another node. It does not block.
 func (s *service) handle(call *rpc.Request, caller string) {

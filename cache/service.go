@@ -1,7 +1,6 @@
 package cache
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -12,6 +11,7 @@ import (
 	"github.com/skshohagmiah/clusterkit/hooks/revocation"
 	"github.com/skshohagmiah/clusterkit/internal/attach"
 	"github.com/skshohagmiah/clusterkit/internal/outcome"
+	"github.com/skshohagmiah/clusterkit/internal/transport/exchange"
 	"github.com/skshohagmiah/clusterkit/internal/transport/rpc"
 	"github.com/skshohagmiah/clusterkit/internal/transport/streams"
 	"github.com/skshohagmiah/clusterkit/internal/util/wakeup"
@@ -24,8 +24,6 @@ const (
 	maxRetryDelay     = 100 * time.Millisecond
 	// releaseInterval is how often a node frees the entries of the partitions that it has lost.
 	releaseInterval = time.Second
-	// dialWait is how old a dial may be for a request to wait for it, so that an unreachable owner delays few calls.
-	dialWait = time.Second
 	// moveAttempts is how often a request is sent while its key changes owners. The pauses add up to about half a
 	// second, and a move usually takes some milliseconds.
 	moveAttempts = 12
@@ -33,10 +31,7 @@ const (
 	copyLane = -1
 )
 
-var (
-	errNoOwner      = errors.New("the key has no owner with a lease")
-	errNotConnected = errors.New("there is no connection to the owner")
-)
+var errNoOwner = errors.New("the key has no owner with a lease")
 
 // service is a cache of encoded values on one node. It routes requests to their owners, and serves those of other
 // nodes. It starts and stops with the node.
@@ -67,12 +62,13 @@ func newService(node *clusterkit.ClusterKit, name string, options Options, typeH
 	s.conns = rpc.NewSharedConns(s.host.Peers(), s.protocol)
 	s.loader = &loader{
 		load: load, options: options, counters: &s.counters,
-		logger: s.host.Logger().With("cache", name), workers: newWorkers(), slots: slots{limit: options.MaxLoads},
+		logger: s.host.Logger().With("cache", name), workers: exchange.NewWorkers(),
+		slots: slots{limit: options.MaxLoads},
 	}
 	s.inbox = &inbox{
 		host: s.host, tasks: s.tasks, maxBytes: options.MaxBytes, fetch: s.fetch, copies: make(map[term]*incomingCopy),
 	}
-	s.outbox = &outbox{host: s.host, maxBytes: options.MaxBytes, offers: make(map[term]*offer)}
+	s.outbox = newOutbox(s.host, options.MaxBytes)
 	return s
 }
 
@@ -91,7 +87,7 @@ func (s *service) open() error {
 
 // run serves the cache until the node stops.
 func (s *service) run(ctx context.Context) error {
-	s.tasks.Go(s.accept)
+	s.tasks.Go(func() { exchange.Serve(s.listener, s.tasks, s.handle) })
 	s.tasks.Go(s.followTopology)
 	for wakeup.Sleep(ctx, releaseInterval) {
 		s.outbox.collect()
@@ -222,21 +218,7 @@ func (s *service) ask(ctx context.Context, nodeID string, lane int, req request)
 
 // call sends a request to another node. It fails when that node is gone.
 func (s *service) call(ctx context.Context, nodeID string, lane int, req request) (response, error) {
-	shared, err := s.conns.Get(rpc.ConnKey{NodeID: nodeID})
-	if err != nil {
-		return nil, err
-	}
-	client, err := shared.Client()
-	if client == nil && err == nil {
-		dialCtx, cancel := context.WithDeadline(ctx, shared.Started.Add(dialWait))
-		defer cancel()
-		wakeup.Wait(dialCtx, shared.Dialed())
-		client, err = shared.Client()
-	}
-	if client == nil {
-		return nil, cmp.Or(err, errNotConnected)
-	}
-	return client.Call(ctx, lane, req.encode())
+	return exchange.Call(ctx, s.conns, nodeID, lane, req.encode())
 }
 
 // fetch returns the next entries of a term that has ended on another node. It waits until ctx is done if that node

@@ -10,39 +10,59 @@ import (
 	"sync"
 	"time"
 
+	"golang.org/x/sync/semaphore"
+
 	"github.com/skshohagmiah/clusterkit"
 	"github.com/skshohagmiah/clusterkit/hooks/failures"
 	ckhttp "github.com/skshohagmiah/clusterkit/http"
 	"github.com/skshohagmiah/clusterkit/internal/attach"
 	"github.com/skshohagmiah/clusterkit/internal/topology"
+	"github.com/skshohagmiah/clusterkit/workload/internal/call"
 	"github.com/skshohagmiah/clusterkit/workload/internal/hold"
 	"github.com/skshohagmiah/clusterkit/workload/internal/route"
+	"github.com/skshohagmiah/clusterkit/workload/internal/state"
 )
 
-// set has the routes and jobs of one node, and implements attach.Workloads. It is safe for concurrent use.
+// set has the routes, functions, states and jobs of one node, and implements attach.Workloads. It is safe for concurrent use.
 //
-// Package route serves and forwards the requests, and jobs.go runs the jobs. Both take a hold on their partition, so
-// package hold decides when that work may begin and when it must end.
+// Package route serves and forwards the requests, package call the items of functions, and jobs.go runs the jobs. All
+// take a hold on their partition, so package hold decides when that work may begin and when it must end.
 type set struct {
 	attach.Handover // holds
 
-	host     attach.WorkloadHost
-	holds    *hold.Set
-	router   *route.Router
-	forwards route.Forwards // the results of the requests that router forwards
+	node      attach.Node
+	host      attach.WorkloadHost
+	holds     *hold.Set
+	router    *route.Router
+	forwards  route.Forwards      // the results of the requests that router forwards
+	inTransit *semaphore.Weighted // see state.Config
 
 	mu       sync.Mutex
 	declared []topology.Workload // only grows
 	relayed  []topology.Workload // the routes without a handler, which the node's record must not list
 	jobs     []*job
+	states   []stateStore
+	calls    *call.Service // nil until the first function or query
+}
+
+// stateStore is a state.Store of any type.
+type stateStore interface {
+	Workload() topology.Workload
+	Stats() ckhttp.WorkloadStats
+	Problem() (topology.ServiceProblem, bool)
+	ReadyObstacle() string
+	SplitObstacle() string
 }
 
 // setOf returns the set of a node. The first call attaches it.
-func setOf(node *clusterkit.ClusterKit) *set { return attach.Of(node).AttachWorkloads(newSet).(*set) }
+func setOf(kit *clusterkit.ClusterKit) *set {
+	node := attach.Of(kit)
+	return node.AttachWorkloads(func(host attach.WorkloadHost) attach.Workloads { return newSet(node, host) }).(*set)
+}
 
-func newSet(host attach.WorkloadHost) attach.Workloads {
+func newSet(node attach.Node, host attach.WorkloadHost) *set {
 	holds := hold.NewSet(host.NodeID, host.Ownership, host.Logger)
-	s := &set{Handover: holds, host: host, holds: holds}
+	s := &set{Handover: holds, node: node, host: host, holds: holds, inTransit: semaphore.NewWeighted(state.MaxBytesInTransit)}
 	s.router = route.NewRouter(route.Config{WorkloadHost: host, Holds: holds, Forwards: &s.forwards})
 	return s
 }
@@ -58,6 +78,34 @@ func (s *set) addRoute(
 		routed = s.router.Add(name, keyOf, handler, options)
 	})
 	return routed, err
+}
+
+// addFunction declares a function or a query.
+func (s *set) addFunction(d call.Declaration) (f *call.Function, err error) {
+	if d.NewRun == nil && !s.host.ForwardOnly {
+		return nil, fmt.Errorf("%w: the function of %q is nil: pass one, or set Options.ForwardOnly",
+			topology.ErrInvalid, d.Name)
+	}
+	s.mu.Lock()
+	if s.calls == nil {
+		s.calls, err = call.NewService(s.node, s.host, s.holds)
+	}
+	s.mu.Unlock()
+	if err != nil {
+		return nil, err
+	}
+	err = s.declare(topology.Workload{Kind: topology.WorkloadRoute, Name: d.Name}, d.NewRun != nil, func() {
+		f = s.calls.Add(d)
+	})
+	return f, err
+}
+
+func (s *set) stateConfig() state.Config {
+	return state.Config{WorkloadHost: s.host, Node: s.node, Holds: s.holds, InTransit: s.inTransit}
+}
+
+func (s *set) addState(store stateStore) error {
+	return s.declare(store.Workload(), true, func() { s.states = append(s.states, store) })
 }
 
 // addJob declares a job or a singleton.
@@ -107,6 +155,20 @@ func (s *set) allJobs() []*job {
 	return s.jobs
 }
 
+// allStates returns the declared states. The caller must not modify the result.
+func (s *set) allStates() []stateStore {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.states
+}
+
+// callService returns nil if the program has no function or query.
+func (s *set) callService() *call.Service {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.calls
+}
+
 // Run implements attach.Workloads.
 func (s *set) Run(ctx context.Context, forwarded net.Listener) error {
 	var loops sync.WaitGroup
@@ -146,6 +208,14 @@ func (s *set) Stats() []ckhttp.WorkloadStats {
 			Workload: job.workload, Running: int(job.running.Load()), Failures: job.failures.Load(),
 		})
 	}
+	if calls := s.callService(); calls != nil {
+		for _, f := range calls.Functions() {
+			stats = append(stats, ckhttp.WorkloadStats{Workload: f.Workload(), Requests: f.Counts()})
+		}
+	}
+	for _, store := range s.allStates() {
+		stats = append(stats, store.Stats())
+	}
 	return stats
 }
 
@@ -156,6 +226,11 @@ func (s *set) Problems(t *topology.Topology, disconnected []string) (jobs, forwa
 			jobs = append(jobs, problem)
 		}
 	}
+	for _, store := range s.allStates() {
+		if problem, isFailing := store.Problem(); isFailing {
+			jobs = append(jobs, problem)
+		}
+	}
 	isExplained := func(path route.Path) bool {
 		hasEnded := !t.Active(path.Peer) || t.Node(path.Peer).Incarnation != path.Incarnation
 		return hasEnded || slices.Contains(disconnected, path.Peer)
@@ -163,9 +238,32 @@ func (s *set) Problems(t *topology.Topology, disconnected []string) (jobs, forwa
 	return jobs, s.forwards.Problems(time.Now(), s.host.NodeID, isExplained)
 }
 
+// ReadyObstacle implements attach.Workloads.
+func (s *set) ReadyObstacle() string { return s.firstObstacle(stateStore.ReadyObstacle) }
+
+// SplitObstacle implements attach.Workloads.
+func (s *set) SplitObstacle() string { return s.firstObstacle(stateStore.SplitObstacle) }
+
+func (s *set) firstObstacle(obstacleOf func(stateStore) string) string {
+	for _, store := range s.allStates() {
+		if obstacle := obstacleOf(store); obstacle != "" {
+			return obstacle
+		}
+	}
+	return ""
+}
+
+// beginStop lets the routes and functions forward without a lease.
+func (s *set) beginStop() {
+	s.router.BeginStop()
+	if calls := s.callService(); calls != nil {
+		calls.BeginStop()
+	}
+}
+
 // BeforeLeaseRelease implements attach.Workloads.
 func (s *set) BeforeLeaseRelease() (err error) {
-	s.router.BeginStop()
+	s.beginStop()
 	for _, job := range s.allJobs() {
 		if job.running.Load() > 0 {
 			err = errors.Join(err,
@@ -178,11 +276,19 @@ func (s *set) BeforeLeaseRelease() (err error) {
 
 // CloseRoutes implements attach.Workloads.
 func (s *set) CloseRoutes(awaitPeers func()) (flush func(context.Context)) {
-	if len(s.router.Routes()) == 0 {
+	calls := s.callService()
+	if len(s.router.Routes()) == 0 && calls == nil {
 		return func(context.Context) {}
 	}
-	s.router.BeginStop()
+	s.beginStop()
 	awaitPeers()
 	s.router.RefuseClients()
-	return s.router.Shutdown
+	if calls == nil {
+		return s.router.Shutdown
+	}
+	calls.RefuseCalls()
+	return func(ctx context.Context) {
+		s.router.Shutdown(ctx)
+		calls.Flush()
+	}
 }

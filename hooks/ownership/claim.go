@@ -20,14 +20,17 @@ type Claim struct {
 	Token Token
 	// Registration is the result of Manager.Registration at that time.
 	Registration uint64
+	// PartitionCount is the number of partitions at that time.
+	PartitionCount int
 
-	manager        *Manager
-	key            string // "" for a job, which works on the whole partition
-	partitionCount int
+	manager *Manager
+	key     string // "" for work on a whole partition, such as a job
+	isJob   bool
 }
 
 // Claim returns the claim for work that begins now, and the current record of its partition. A route passes a key that
-// is not empty, and a job the index of a partition that exists. A singleton passes neither, and gets its home.
+// is not empty. A job, a function or a query passes the index of a partition that exists. A singleton passes neither,
+// and gets its home.
 //
 // Claim does not block. It fails if this node does not own the partition, if its hooks have not promoted the store, or
 // if the topology does not list the workload for this node yet.
@@ -51,7 +54,7 @@ func (m *Manager) Claim(
 	}
 	return Claim{
 		Token: Token{PartitionID: p.ID, Partition: p.Index, Epoch: p.Epoch}, Registration: v.registration,
-		manager: m, key: key, partitionCount: len(v.roles),
+		manager: m, key: key, PartitionCount: len(v.roles), isJob: w.Kind != topology.WorkloadRoute,
 	}, p, nil
 }
 
@@ -66,7 +69,7 @@ func (v *view) partitionFor(key string, index int) *topology.Partition {
 // Uses reports whether the work may touch keys of a partition of the published topology. That may be a partition
 // which has been split from the claimed one.
 func (c *Claim) Uses(partition int) bool {
-	return partition%c.partitionCount == c.Token.Partition &&
+	return partition%c.PartitionCount == c.Token.Partition &&
 		(c.key == "" || c.manager.view.Load().partitionOf(c.key).Index == partition)
 }
 
@@ -80,7 +83,7 @@ func (c *Claim) Survives() bool {
 	if v.registration != c.Registration || p.Primary != v.nodeID {
 		return false
 	}
-	return c.key != "" || p.Epoch == c.Token.Epoch
+	return !c.isJob || p.Epoch == c.Token.Epoch
 }
 
 // HasLease reports whether the node has a lease for the claim, which proves that no other node has become the owner.

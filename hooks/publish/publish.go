@@ -35,6 +35,7 @@ type Publisher struct {
 	Process        ownership.Process
 	History        *events.History
 	Splitter       *Splitter
+	Workloads      *attach.WorkloadSlot
 	TableService   attach.Tables // nil without tables
 	// OnPublish is called when lookups use t, before the subscribers of Ownership are woken.
 	OnPublish func(t *topology.Topology, self *topology.Node)

@@ -161,6 +161,7 @@ func (p *Publisher) SplitVote() admission.SplitVote {
 	if p.TableService != nil && !p.Ownership.Topology().DatalessNodes()[p.Self.ID] {
 		vote.Obstacle = p.TableService.SplitObstacle()
 	}
+	vote.Obstacle = cmp.Or(vote.Obstacle, p.Workloads.Get().SplitObstacle())
 	vote.CanSplit = vote.Obstacle == "" && p.prepareForSplit()
 	return vote
 }

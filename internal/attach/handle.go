@@ -7,7 +7,7 @@
 //
 //	feature        attaches with     the node calls
 //	replica        AttachTables      Tables and Replicas
-//	workload       AttachWorkloads   Workloads
+//	workload       AttachWorkloads   Workloads, and the hooks of its states
 //	store          AttachStore       Store, and the hooks that it registers
 //	cache          AttachCache       three functions
 //
@@ -39,6 +39,9 @@ type Node interface {
 	//
 	// A node that stops or leaves calls handOver when its partitions have moved, and remains active until it returns.
 	AttachCache(name string, open func() error, run func(context.Context) error, handOver func(context.Context)) error
+	// AttachState is AttachCache for a state of package workload, which also registers one OnTransition hook. If the
+	// program has no other store, the node has StorageVolatile.
+	AttachState(name string, open func() error, run func(context.Context) error) error
 	// AttachStore makes s the node's own store, and returns the data path. Its errors are those of AttachCache.
 	AttachStore(s Store) (*ownership.Manager, error)
 	// AttachWorkloads returns the node's routes and jobs. If there are none, it attaches the result of create, which

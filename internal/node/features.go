@@ -141,6 +141,11 @@ func (h featureHost) AttachCache(
 	return h.Stores.register(localStore{name: "cache " + name, open: open, run: run, handOver: handOver})
 }
 
+// AttachState implements attach.Node.
+func (h featureHost) AttachState(name string, open func() error, run func(context.Context) error) error {
+	return h.Stores.register(localStore{name: "state " + name, open: open, run: run, isState: true})
+}
+
 // AttachStore implements attach.Node.
 func (h featureHost) AttachStore(s attach.Store) (*ownership.Manager, error) {
 	if err := h.lifecycle.CheckNotStarted(); err != nil {

@@ -28,8 +28,8 @@ func (n *Node) OnTransition(f hooks.TransitionFunc) {
 // running node with StorageNone terminates with the error that Start would have returned.
 func (n *Node) declareDataHook(kind topology.HookSet) {
 	n.Stores.hooks.Or(uint32(kind))
-	if n.config.Storage == topology.StorageNone && errors.Is(n.lifecycle.CheckNotStarted(), ErrStarted) {
-		n.terminate(errStoreWithoutStorage)
+	if err := n.Stores.lateHookErr.Load(); err != nil && errors.Is(n.lifecycle.CheckNotStarted(), ErrStarted) {
+		n.terminate(*err)
 		return
 	}
 	n.Ownership.NotifySubscribers() // The node updates its record.

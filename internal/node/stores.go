@@ -22,7 +22,7 @@ import (
 	"github.com/skshohagmiah/clusterkit/raftstore/fsm"
 )
 
-// localStore is a cache or the tables: data that opens and closes together with the node.
+// localStore is a cache, a state or the tables: data that opens and closes together with the node.
 type localStore struct {
 	name string
 	// open and run are described at attach.Node.AttachCache.
@@ -30,6 +30,7 @@ type localStore struct {
 	run  func(context.Context) error
 	// handOver is set for a cache; see attach.Node.AttachCache.
 	handOver func(context.Context)
+	isState  bool
 }
 
 // Stores holds the data that opens and closes together with a node: the caches and the tables.
@@ -42,6 +43,8 @@ type Stores struct {
 	positions *report.Positions
 
 	hooks atomic.Uint32 // see declaredHooks
+	// lateHookErr is set by chooseStorage if the node's storage excludes further hooks.
+	lateHookErr atomic.Pointer[error]
 
 	mu         sync.Mutex
 	stores     []localStore
@@ -115,11 +118,30 @@ var errStoreWithoutStorage = fmt.Errorf("%w: Options.Storage is StorageNone, but
 	"(a table, a state machine, locks, OnPartitionChange, OnTransition or OnPosition): "+
 	"use StorageDurable or StorageVolatile", topology.ErrInvalid)
 
+// errHookAfterStates refuses a store that may be on disk, on a node that the cluster already takes for volatile.
+var errHookAfterStates = fmt.Errorf("%w: the node has started with only states in memory, and the program adds a "+
+	"store: register its hooks before Start, or set Options.Storage to StorageVolatile", topology.ErrInvalid)
+
+// chooseStorage makes the node volatile if states are its only stores, and checks Options.Storage otherwise.
+// dataHooks counts the calls of OnTransition and OnPartitionChange.
+func (s *Stores) chooseStorage(dataHooks int) error {
+	states := topology.CountFunc(s.registered(), func(store localStore) bool { return store.isState })
+	hasOnlyStates := states == dataHooks && s.declaredHooks() == topology.HookTransition && s.attachedTables() == nil
+	if hasOnlyStates && s.config.Storage != topology.StorageVolatile {
+		s.config.Storage = topology.StorageVolatile
+		s.lateHookErr.Store(&errHookAfterStates)
+	}
+	if s.config.Storage == topology.StorageNone {
+		s.lateHookErr.Store(&errStoreWithoutStorage)
+		if s.declaredHooks() != 0 || s.attachedTables() != nil {
+			return errStoreWithoutStorage
+		}
+	}
+	return nil
+}
+
 // open opens and starts the registered stores. The caller must have locked DataDir.
 func (s *Stores) open(startTask func(name string, f func(context.Context) error)) error {
-	if s.config.Storage == topology.StorageNone && (s.declaredHooks() != 0 || s.attachedTables() != nil) {
-		return errStoreWithoutStorage
-	}
 	if s.attachedTables() != nil && s.positions.Callback.Load() != nil {
 		return errPositionWithTables
 	}

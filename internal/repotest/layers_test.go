@@ -55,7 +55,7 @@ var layers = []layer{
 
 	// Routes, jobs and tables reach their node only through internal/attach.
 	{name: "routes and jobs", dir: "workload/internal", avoids: components, rows: []string{
-		"route",
+		"call  route  state",
 		"hold",
 	}},
 
@@ -110,7 +110,8 @@ var layers = []layer{
 		"hooks/inflight  hooks/revocation  rebalance/load  internal/status/events  internal/status/failover",
 	}},
 	{name: "support", dir: "internal", rows: []string{
-		"transport/rpc", // A program without tables and caches does not link it.
+		"transport/exchange",
+		"transport/rpc", // The core does not link it.
 		"codec  transport/pool",
 		"transport/streams",
 		"auth/...",

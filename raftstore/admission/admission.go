@@ -201,7 +201,7 @@ type SplitVote struct {
 	NodeID      string
 	Incarnation uint64
 	CanSplit    bool
-	// Obstacle says why the node cannot split, if a state machine is the reason.
+	// Obstacle says why the node cannot split, if a state or a state machine is the reason.
 	Obstacle string
 	// Err is not nil if the node did not respond.
 	Err error

@@ -31,6 +31,7 @@ type Readiness struct {
 	Lifetime  context.Context // canceled when the node terminates
 	Tracker   *Tracker
 	Ownership *ownership.Manager
+	Workloads *attach.WorkloadSlot
 	Tables    func() attach.Tables // returns nil without tables
 	// ResolveOwnNames returns an error if a host name by which the other nodes find this one does not resolve.
 	ResolveOwnNames func(context.Context) error
@@ -195,6 +196,7 @@ func (r *Readiness) replicasCheck(peers *mesh.Directory, t *topology.Topology) c
 		isNewNode := r.Identity.Incarnation() == 1
 		isNewOwner, isNewVoter := isNewNode && !r.Config.ForwardOnly, isNewNode && !r.Config.NonVoter
 		check.Detail = cmp.Or(PendingReplicaWork(t, r.Config.NodeID, isNewOwner), r.describeLostSource(peers, t))
+		check.Detail = cmp.Or(r.Workloads.Get().ReadyObstacle(), check.Detail)
 		if tables := r.Tables(); tables != nil {
 			check.Detail = cmp.Or(tables.ReadyObstacle(), check.Detail)
 		}

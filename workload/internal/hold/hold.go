@@ -1,4 +1,4 @@
-// Package hold ties a job or a routed request to this node's ownership of a partition.
+// Package hold ties a job, a call or a routed request to this node's ownership of a partition.
 // The package is not public API.
 //
 // Suppose that a handler needs another 300 ms when the leader starts to move its partition, and that it will write to
@@ -17,6 +17,7 @@ import (
 	"errors"
 	"log/slog"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/skshohagmiah/clusterkit/hooks/inflight"
@@ -36,15 +37,18 @@ type Hold struct {
 	began    time.Time
 	request  *inflight.Request // nil for a job
 	jobGrace time.Duration     // 0 for the default
+	isQuery  bool
+	// hasChanged and hasMissedSplit record what the work has done with states; see Scope.
+	hasChanged, hasMissedSplit atomic.Bool
 
 	set    *Set
-	ctx    context.Context
+	scope  Scope
 	cancel context.CancelCauseFunc
 	ended  chan struct{}
 }
 
 // Context returns the context of the work. Its cause is topology.ErrNotPrimary if the ownership is ending.
-func (h *Hold) Context() context.Context { return h.ctx }
+func (h *Hold) Context() context.Context { return &h.scope }
 
 // AwaitLease waits until the node has a lease for the hold, which proves that no other node has become the owner.
 // It returns the cause of the hold's context if that is canceled first. It does not block while the node has a lease.
@@ -55,9 +59,9 @@ func (h *Hold) AwaitLease() error {
 	if h.HasLease() {
 		return nil
 	}
-	if err := h.set.ownership.WaitUntil(h.ctx, func() (bool, error) { return h.HasLease(), nil }); err != nil {
-		<-h.ctx.Done() // A node that stops cancels all holds.
-		return context.Cause(h.ctx)
+	if err := h.set.ownership.WaitUntil(&h.scope, func() (bool, error) { return h.HasLease(), nil }); err != nil {
+		<-h.scope.Done() // A node that stops cancels all holds.
+		return context.Cause(&h.scope)
 	}
 	return nil
 }
@@ -162,6 +166,13 @@ func (s *Set) BeginRequest(
 	return s.begin(ctx, &Hold{workload: route, request: request}, key, 0)
 }
 
+// BeginCall is like BeginRequest for the items of a function in the partition with the given index, or for a query.
+func (s *Set) BeginCall(
+	ctx context.Context, function topology.Workload, partition int, isQuery bool, request *inflight.Request,
+) (*Hold, error) {
+	return s.begin(ctx, &Hold{workload: function, request: request, isQuery: isQuery}, "", partition)
+}
+
 // BeginJob is like BeginRequest for a job and the partition with the given index, and returns nil instead of an error.
 // A singleton gets its home, whatever the index is. grace is how long a planned move waits for the canceled job, or 0
 // for the default.
@@ -183,7 +194,8 @@ func (s *Set) begin(ctx context.Context, h *Hold, key string, partition int) (*H
 	h.Claim = claim
 	h.began = time.Now()
 	h.set = s
-	h.ctx, h.cancel = context.WithCancelCause(ctx)
+	h.scope = Scope{hold: h, key: key}
+	h.scope.Context, h.cancel = context.WithCancelCause(ctx)
 	h.ended = make(chan struct{})
 	return h, nil
 }
@@ -204,7 +216,8 @@ func (s *Set) CancelLost(ctx context.Context) {
 func (s *Set) Demote(ctx context.Context, partition int, isSplit bool) {
 	holds := s.filter(func(h *Hold) bool { return h.Uses(partition) && (!isSplit || !h.isRequest()) })
 	cancelHolds(holds)
-	awaitHolds(ctx, holds, inflight.CancelTimeout)
+	queries := s.filter(func(h *Hold) bool { return isSplit && h.isQuery && h.Uses(partition) })
+	awaitHolds(ctx, append(holds, queries...), inflight.CancelTimeout)
 }
 
 // AwaitRegistration implements attach.Handover.

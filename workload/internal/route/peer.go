@@ -9,7 +9,7 @@ import (
 	"github.com/skshohagmiah/clusterkit/internal/topology"
 )
 
-// dialTimeout limits one attempt to connect. It is below ownerTimeout, so that a request can try again.
+// dialTimeout limits one attempt to connect. It is below hold.OwnerTimeout, so that a request can try again.
 const dialTimeout = 2 * time.Second
 
 // peerFor returns the transports for an active node. Config.Dial closes their connections when the node is gone.

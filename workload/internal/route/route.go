@@ -20,15 +20,8 @@ import (
 	"github.com/skshohagmiah/clusterkit/workload/internal/hold"
 )
 
-const (
-	// ownerTimeout limits how long a request waits for an owner. It outlasts a failover. The time for which a
-	// planned move holds the request back does not count.
-	ownerTimeout = 5 * time.Second
-	// retryInterval is the delay between attempts while the topology does not change.
-	retryInterval = 100 * time.Millisecond
-	// maxKeyBytes equals the limit of a table.
-	maxKeyBytes = 4 << 10
-)
+// retryInterval is the delay between attempts while the topology does not change.
+const retryInterval = 100 * time.Millisecond
 
 // The reasons why a request has no owner. Clients see them, so they name no node or address.
 var (
@@ -114,10 +107,10 @@ func (rt *Route) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		failure{http.StatusRequestEntityTooLarge, err.Error()}.respond(w, r)
 		return
 	}
-	if key == "" || len(key) > maxKeyBytes {
+	if key == "" || len(key) > hold.MaxKeyBytes {
 		rt.counts[outcomeInvalid].Add(1)
 		failure{http.StatusBadRequest, fmt.Sprintf("the request has no valid key for %v: send a key of 1 to %d bytes",
-			rt.workload, maxKeyBytes)}.respond(w, r)
+			rt.workload, hold.MaxKeyBytes)}.respond(w, r)
 		return
 	}
 	if timeout, ok := callTimeout(r.Header); ok {
@@ -131,7 +124,7 @@ func (rt *Route) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	rt.dispatch(w, r, target{route: rt.workload.Name, key: key, attemptID: attemptID})
 }
 
-// dispatch serves or forwards a request. While it can do neither, it waits until ownerTimeout or the request ends.
+// dispatch serves or forwards a request. While it can do neither, it waits until its timeout or the request ends.
 func (rt *Route) dispatch(w http.ResponseWriter, r *http.Request, to target) {
 	request := rt.router.config.Requests.Begin(r.Context(), rt.options.Grace)
 	defer request.End()
@@ -153,7 +146,7 @@ func (rt *Route) dispatch(w http.ResponseWriter, r *http.Request, to target) {
 	}
 	changed, unsubscribe := rt.router.config.Ownership.Subscribe()
 	defer unsubscribe()
-	for !isFinal(err) && r.Context().Err() == nil && time.Since(waitingSince) < ownerTimeout {
+	for !isFinal(err) && r.Context().Err() == nil && time.Since(waitingSince) < rt.timeout(to.key, err) {
 		if err = rt.attempt(w, r, &to, request); err == nil {
 			return
 		}
@@ -168,6 +161,18 @@ func (rt *Route) dispatch(w http.ResponseWriter, r *http.Request, to target) {
 	}
 	rt.counts[outcomeUnavailable].Add(1)
 	writeUnavailable(w, r, to.attemptID, err)
+}
+
+// timeout returns how long a request waits for an owner, given the error of its last attempt.
+func (rt *Route) timeout(key string, err error) time.Duration {
+	if err == errNoLease || err == errBehind || err == errUndeclared || err == errUnreachable {
+		return hold.OwnerTimeout
+	}
+	t, p := rt.router.config.Ownership.Locate(key)
+	if p == nil {
+		return hold.OwnerTimeout
+	}
+	return hold.TimeToServe(t, p)
 }
 
 // isFinal reports whether further attempts would fail in the same way.

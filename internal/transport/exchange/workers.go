@@ -1,4 +1,4 @@
-package cache
+package exchange
 
 import (
 	"context"
@@ -11,24 +11,25 @@ import (
 // maxIdleWorkers limits the goroutines that wait for a task.
 const maxIdleWorkers = 32
 
-// workers runs any number of tasks concurrently. It reuses goroutines, because growing a new stack for each load took
+// Workers runs any number of tasks concurrently. It reuses goroutines, because growing a new stack for each load took
 // 7 % of the CPU time in "bench cache". It is safe for concurrent use.
-type workers struct {
+type Workers struct {
 	tasks chan func()
 	idle  atomic.Int64
 
-	// A task may hang, and a WaitGroup has no timeout. So wait uses alive and exited.
+	// A task may hang, and a WaitGroup has no timeout. So Wait uses alive and exited.
 	goroutines sync.WaitGroup
 	alive      atomic.Int64
 	exited     chan struct{}
 }
 
-func newWorkers() *workers {
-	return &workers{tasks: make(chan func()), exited: make(chan struct{}, 1)}
+// NewWorkers returns Workers without goroutines.
+func NewWorkers() *Workers {
+	return &Workers{tasks: make(chan func()), exited: make(chan struct{}, 1)}
 }
 
-// run starts a task without blocking. If that needs a new goroutine, it takes further tasks until ctx is done.
-func (w *workers) run(ctx context.Context, task func()) {
+// Run starts a task without blocking. If that needs a new goroutine, it takes further tasks until ctx is done.
+func (w *Workers) Run(ctx context.Context, task func()) {
 	select {
 	case w.tasks <- task:
 		return
@@ -45,7 +46,7 @@ func (w *workers) run(ctx context.Context, task func()) {
 }
 
 // awaitTask returns nil if the goroutine must exit.
-func (w *workers) awaitTask(ctx context.Context) func() {
+func (w *Workers) awaitTask(ctx context.Context) func() {
 	defer w.idle.Add(-1)
 	if w.idle.Add(1) > maxIdleWorkers {
 		return nil
@@ -58,8 +59,8 @@ func (w *workers) awaitTask(ctx context.Context) func() {
 	}
 }
 
-// wait reports whether all goroutines exit before ctx is done. Calls must not overlap.
-func (w *workers) wait(ctx context.Context) bool {
+// Wait reports whether all goroutines exit before ctx is done. Calls must not overlap.
+func (w *Workers) Wait(ctx context.Context) bool {
 	for w.alive.Load() > 0 {
 		if !wakeup.Wait(ctx, w.exited) {
 			return false

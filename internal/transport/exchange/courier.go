@@ -1,0 +1,202 @@
+package exchange
+
+import (
+	"context"
+	"encoding/binary"
+	"errors"
+	"fmt"
+	"math/rand/v2"
+	"net"
+	"sync/atomic"
+	"time"
+
+	"github.com/skshohagmiah/clusterkit/internal/transport/pool"
+	"github.com/skshohagmiah/clusterkit/internal/transport/rpc"
+	"github.com/skshohagmiah/clusterkit/internal/util/wakeup"
+)
+
+const (
+	// PieceBytes is the best size for the pieces of a large Message.
+	PieceBytes = 1 << 20
+	// MaxHandlers is how many requests of other nodes a Courier serves concurrently.
+	MaxHandlers = 16 << 10
+	// offerTimeout is how long a Courier keeps the rest of a message while the other node does not ask for it.
+	offerTimeout = 30 * time.Second
+)
+
+// A frame has this form, in which a message has its first pieces, and offers the others:
+//
+//	kind (1) | number of offered pieces (4, little-endian) | ID of the offer (8) | bytes
+//
+// The response to kindTake is only the piece, or empty if the offer has ended.
+const frameHeaderBytes = 13
+
+const (
+	kindMessage = iota + 1
+	kindTake    // asks for the next piece of an offer
+	kindRefused // the handler has not run; the bytes say why
+	kindFailed  // the handler has ended without a response
+)
+
+var (
+	errMalformed  = errors.New("the other node has sent a malformed message")
+	errOfferEnded = errors.New("the other node has dropped the rest of its message")
+	errBusy       = fmt.Errorf("the node is serving %d requests already", MaxHandlers)
+	// ErrNoResponse means that a handler has ended its goroutine.
+	ErrNoResponse = errors.New("the handler has ended without a response")
+)
+
+// Message is a sequence of bytes in pieces, each of which has 1 to rpc.MaxPayload-13 bytes. A Courier may join pieces,
+// but divides none, and modifies none.
+type Message [][]byte
+
+// Handler serves a request. Its context has the caller's deadline, and ends when the caller leaves.
+type Handler func(ctx context.Context, request Message) Message
+
+// Courier exchanges messages of any size with the couriers of the same protocol on other nodes.
+// It is safe for concurrent use.
+type Courier struct {
+	conns    *rpc.SharedConns
+	workers  *Workers
+	offers   Offers[uint64, []byte]
+	handlers atomic.Int64
+}
+
+// NewCourier returns a Courier whose connections belong to peers. Other nodes can take a large request only while Serve
+// runs.
+func NewCourier(peers *pool.Pool, protocol string) *Courier {
+	c := &Courier{conns: rpc.NewSharedConns(peers, protocol), workers: NewWorkers()}
+	c.offers.Size, c.offers.Idle = func(piece []byte) int64 { return int64(len(piece)) }, offerTimeout
+	return c
+}
+
+// Call sends a request to another node, and returns the response. Lanes share the connection equally. If the error
+// matches rpc.ErrNotSent, the handler has not run, and never will.
+func (c *Courier) Call(ctx context.Context, nodeID string, lane int, request Message) (Message, error) {
+	frame, offer := c.pack(request)
+	if offer != 0 {
+		defer c.offers.Withdraw(offer)
+	}
+	frame, err := Call(ctx, c.conns, nodeID, lane, frame)
+	switch {
+	case err != nil:
+		return nil, err
+	case len(frame) >= frameHeaderBytes && frame[0] == kindRefused:
+		return nil, fmt.Errorf("%w: %s", rpc.ErrNotSent, frame[frameHeaderBytes:])
+	case len(frame) >= frameHeaderBytes && frame[0] == kindFailed:
+		return nil, ErrNoResponse
+	}
+	return c.unpack(ctx, nodeID, lane, frame)
+}
+
+// Serve calls handler for each request, concurrently, until ctx is done. It then closes the listener. It does not wait
+// for the handlers, which may run the application's code.
+func (c *Courier) Serve(ctx context.Context, listener net.Listener, handler Handler) {
+	tasks := wakeup.NewTaskGroup(net.ErrClosed)
+	defer tasks.Close()
+	tasks.Go(func() {
+		Serve(listener, tasks, func(request *rpc.Request, caller string) { c.handle(ctx, request, caller, handler) })
+	})
+	for wakeup.Sleep(ctx, offerTimeout/2) {
+		c.offers.Expire()
+	}
+	_ = listener.Close() // It only unregisters the protocol.
+}
+
+// handle starts to serve a request. It does not block.
+func (c *Courier) handle(lifetime context.Context, request *rpc.Request, caller string, handler Handler) {
+	frame := request.Payload
+	if len(frame) == frameHeaderBytes && frame[0] == kindTake {
+		request.Respond(c.take(binary.LittleEndian.Uint64(frame[5:])))
+		return
+	}
+	if c.handlers.Add(1) > MaxHandlers {
+		c.handlers.Add(-1)
+		request.Respond(refusal(errBusy))
+		return
+	}
+	c.workers.Run(lifetime, func() {
+		defer c.handlers.Add(-1)
+		ctx, cancel := contextOf(request)
+		defer cancel()
+		response := []byte{kindFailed, frameHeaderBytes - 1: 0}
+		defer func() { request.Respond(response) }()
+		if message, err := c.unpack(ctx, caller, 0, frame); err != nil {
+			response = refusal(err)
+		} else {
+			response, _ = c.pack(handler(ctx, message))
+		}
+	})
+}
+
+// contextOf returns the context for the handler of a request.
+func contextOf(request *rpc.Request) (ctx context.Context, cancel context.CancelFunc) {
+	if request.Timeout > 0 {
+		ctx, cancel = context.WithTimeout(context.Background(), request.Timeout)
+	} else {
+		ctx, cancel = context.WithCancel(context.Background())
+	}
+	request.OnCancel(cancel)
+	return ctx, cancel
+}
+
+// take returns the next piece of an offer, or nil.
+func (c *Courier) take(offer uint64) (piece []byte) {
+	isLast := false
+	c.offers.Take(offer, func(pieces [][]byte) int {
+		piece, isLast = pieces[0], len(pieces) == 1
+		return 1
+	})
+	if isLast {
+		c.offers.Withdraw(offer)
+	}
+	return piece
+}
+
+// pack returns a frame with the first pieces of m, and the ID of the offer of the others, or 0 if there are none.
+func (c *Courier) pack(m Message) (frame []byte, offer uint64) {
+	inline, size := 0, 0
+	for ; inline < len(m) && (inline == 0 || size+len(m[inline]) <= PieceBytes); inline++ {
+		size += len(m[inline])
+	}
+	if inline < len(m) {
+		// A restarted node must not serve the ID of its earlier process.
+		offer = rand.Uint64() | 1 //#nosec G404 -- only authenticated nodes can ask for an offer
+		c.offers.Add(offer, m[inline:]...)
+	}
+	frame = appendHeader(make([]byte, 0, frameHeaderBytes+size), kindMessage, len(m)-inline, offer)
+	for _, piece := range m[:inline] {
+		frame = append(frame, piece...)
+	}
+	return frame, offer
+}
+
+// unpack returns the message that a frame of another node begins. It has at least one piece, which may be empty.
+func (c *Courier) unpack(ctx context.Context, nodeID string, lane int, frame []byte) (Message, error) {
+	if len(frame) < frameHeaderBytes || frame[0] != kindMessage {
+		return nil, errMalformed
+	}
+	m := Message{frame[frameHeaderBytes:]}
+	for range binary.LittleEndian.Uint32(frame[1:]) {
+		take := appendHeader(nil, kindTake, 0, binary.LittleEndian.Uint64(frame[5:]))
+		piece, err := Call(ctx, c.conns, nodeID, lane, take)
+		if err != nil {
+			// The error must not match rpc.ErrNotSent, which would deny that the request has arrived.
+			return nil, errors.New("take the rest of a message: " + err.Error())
+		}
+		if len(piece) == 0 {
+			return nil, errOfferEnded
+		}
+		m = append(m, piece)
+	}
+	return m, nil
+}
+
+func refusal(reason error) []byte {
+	return append(appendHeader(nil, kindRefused, 0, 0), reason.Error()...)
+}
+
+func appendHeader(b []byte, kind byte, offered int, offer uint64) []byte {
+	b = binary.LittleEndian.AppendUint32(append(b, kind), uint32(offered)) //#nosec G115 -- the pieces are in memory
+	return binary.LittleEndian.AppendUint64(b, offer)
+}

@@ -1,0 +1,157 @@
+package state
+
+import (
+	"context"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/skshohagmiah/clusterkit/hooks/failures"
+	"github.com/skshohagmiah/clusterkit/internal/topology"
+	"github.com/skshohagmiah/clusterkit/internal/util/wakeup"
+)
+
+// MaxBytesInTransit limits the periodic checkpoints that a node has saved and not yet delivered, by their previous
+// sizes. A larger one travels alone.
+const MaxBytesInTransit = 256 << 20
+
+// follower identifies one copy of a partition. A restart or a new session may have emptied it.
+type follower struct {
+	node    string
+	process topology.Incarnation
+	session uint64
+}
+
+// sender sends the periodic checkpoints of one partition during one promotion.
+type sender[T any] struct {
+	store   *Store[T]
+	shard   *shard[T]
+	results *failures.Run // store.mu guards it
+	size    int64         // of the last checkpoint
+
+	mu sync.Mutex
+	// delivered has the version that each follower has confirmed, and isBusy the followers that are receiving one.
+	delivered map[follower]version
+	isBusy    map[follower]bool
+	// isFailing has the followers whose last checkpoint has failed.
+	isFailing map[follower]bool
+	// latency is the time from the start of the last delivered checkpoint to its confirmation.
+	latency time.Duration
+}
+
+// sendCheckpoints keeps the followers of a shard current, until ctx is done.
+func (s *Store[T]) sendCheckpoints(ctx context.Context, sh *shard[T]) {
+	c := &sender[T]{
+		store: s, shard: sh, results: new(failures.Run),
+		delivered: make(map[follower]version), isBusy: make(map[follower]bool), isFailing: make(map[follower]bool),
+	}
+	s.mu.Lock()
+	s.rounds[sh.index] = c.results
+	s.mu.Unlock()
+	for {
+		began := time.Now()
+		saving := c.startRound(ctx)
+		// The shortest pause comes first, because it usually shows how long this round takes.
+		if !wakeup.Sleep(ctx, time.Until(began.Add(period(s.options.Interval, s.options.Interval, saving)))) ||
+			!wakeup.Sleep(ctx, time.Until(began.Add(period(s.options.Interval, c.lastLatency(), saving)))) {
+			break
+		}
+	}
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.rounds[sh.index] == c.results {
+		delete(s.rounds, sh.index)
+	}
+}
+
+// period returns the time between the starts of two checkpoints. A change that just misses the first must arrive with
+// the second within the interval, so that starts early. But Save keeps changes waiting, and gets at most half the time.
+func period(interval, latency, saving time.Duration) time.Duration {
+	return max(interval-interval/10-latency, interval/2, 2*saving)
+}
+
+func (c *sender[T]) lastLatency() time.Duration {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return c.latency
+}
+
+// startRound saves the value, and starts to send it to the followers that lack it. It returns the duration of Save.
+// A slow follower skips rounds, and delays no other.
+func (c *sender[T]) startRound(ctx context.Context) (saving time.Duration) {
+	s := c.store
+	current, _ := c.shard.describe()
+	targets := c.chooseTargets(current.version)
+	if len(targets) == 0 {
+		return 0
+	}
+	began, weight := time.Now(), min(c.size, MaxBytesInTransit)
+	if s.config.InTransit.Acquire(ctx, weight) != nil {
+		return 0
+	}
+	savingSince := time.Now()
+	saved, err := s.snapshot(ctx, c.shard)
+	saving = time.Since(savingSince)
+	if saved == nil { // Save has failed, or a later transition has emptied the shard.
+		s.config.InTransit.Release(weight)
+		for _, to := range targets {
+			c.finish(ctx, to, version{}, began, err)
+		}
+		return saving
+	}
+	c.size = saved.bytes()
+	var running atomic.Int64
+	running.Store(int64(len(targets)))
+	for _, to := range targets {
+		s.config.Go(func() {
+			_, err := s.ask(ctx, to.node, kindStore, c.shard.index, saved)
+			c.finish(ctx, to, saved.version, began, err)
+			if running.Add(-1) == 0 {
+				s.config.InTransit.Release(weight)
+			}
+		})
+	}
+	return saving
+}
+
+// chooseTargets returns the followers that need a checkpoint, and marks them as busy. It forgets former followers.
+func (c *sender[T]) chooseTargets(current version) (targets []follower) {
+	p := c.store.config.Ownership.Topology().Partitions[c.shard.index]
+	delivered, isFailing := make(map[follower]version), make(map[follower]bool)
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	for _, n := range c.store.holders(p.Index, (*topology.Replica).TakesWrites) {
+		r := p.Replica(n.ID)
+		if r == nil {
+			continue // It is newer than p.
+		}
+		f := follower{node: n.ID, process: n.Process(), session: r.Session}
+		if delivered[f] = c.delivered[f]; c.isFailing[f] {
+			isFailing[f] = true
+		}
+		if !c.isBusy[f] && current.isNewer(c.delivered[f]) {
+			c.isBusy[f] = true
+			targets = append(targets, f)
+		}
+	}
+	c.delivered, c.isFailing = delivered, isFailing
+	if len(isFailing) == 0 {
+		c.store.noteCheckpoint(c.results, nil)
+	}
+	return targets
+}
+
+// finish records the result of a checkpoint for one follower.
+func (c *sender[T]) finish(ctx context.Context, to follower, sent version, began time.Time, err error) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	delete(c.isBusy, to)
+	switch {
+	case err == nil:
+		c.delivered[to], c.latency = sent, time.Since(began)
+		delete(c.isFailing, to)
+	case ctx.Err() == nil:
+		c.isFailing[to] = true
+		c.store.noteCheckpoint(c.results, err)
+	}
+}

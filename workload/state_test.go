@@ -1,0 +1,447 @@
+package workload_test
+
+import (
+	"bytes"
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"net/http"
+	"net/http/httptest"
+	"strings"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/skshohagmiah/clusterkit"
+	"github.com/skshohagmiah/clusterkit/clustertest"
+	"github.com/skshohagmiah/clusterkit/replica"
+	"github.com/skshohagmiah/clusterkit/workload"
+)
+
+func (c *meters) rollOut(nodes ...int) {
+	c.t.Helper()
+	for _, i := range nodes {
+		must(c.t, c.Stop(i))
+		must(c.t, c.Start(i))
+		must(c.t, c.Node(i).WaitReady(c.t.Context()))
+	}
+}
+
+func (c *meters) split(count int) {
+	c.t.Helper()
+	c.WaitHealthy()
+	must(c.t, c.Node(c.Running()[0]).Admin().SplitPartitions(c.t.Context(), count))
+}
+
+func TestState_PlannedChangesLoseNothingAndFailNoCall(t *testing.T) {
+	t.Parallel()
+	// With this interval, only the handovers can have moved the sums.
+	noCheckpoints := func(o *workload.StateOptions[sums]) { o.Interval = time.Hour }
+	for name, option := range map[string]clustertest.Option{
+		"defaults":    func(int, *clusterkit.Options) {},
+		"no storage":  func(_ int, o *clusterkit.Options) { o.Storage = clusterkit.StorageNone },
+		"one replica": withConfig(func(c *clusterkit.Config) { c.ReplicationFactor = 1 }),
+	} {
+		t.Run(name, func(t *testing.T) {
+			inBubble(t, func(t *testing.T) {
+				const caller = 3
+				c := newChangedMeters(t, 4, noCheckpoints, option, forwardsOnly(caller))
+				var pushes atomic.Int64
+				push := func() {
+					c.push(caller, oneEach())
+					pushes.Add(1)
+				}
+				push()
+				c.during(func() {
+					c.rollOut(0, 1, 2)
+					must(t, c.Start(4))
+					c.split(12)
+					c.WaitHealthy()
+					must(t, c.Node(1).Leave(t.Context()))
+					c.split(24)
+					c.rollOut(4, 0)
+				}, push, func() {
+					before := pushes.Load()
+					all := c.read(caller, question{Takes: 30 * time.Millisecond})
+					for _, s := range oneEach() {
+						if all[s.Key] < before {
+							t.Errorf("%s has the sum %d after %d pushes", s.Key, all[s.Key], before)
+						}
+					}
+				})
+				c.expect(caller, pushes.Load(), pushes.Load())
+				if losses := c.losses(); losses != 0 {
+					t.Errorf("OnLoss was called %d times", losses)
+				}
+			})
+		})
+	}
+}
+
+func TestState_ACrashLosesAtMostOneInterval(t *testing.T) {
+	t.Parallel()
+	for name, fail := range map[string]func(c *meters){
+		"process": func(c *meters) { c.Kill(1) },
+		"host":    func(c *meters) { c.Partition(1) },
+	} {
+		t.Run(name, func(t *testing.T) {
+			inBubble(t, func(t *testing.T) {
+				c := newMeters(t, 3)
+				const pushes, pause = 57, 100 * time.Millisecond
+				for range pushes {
+					c.push(0, oneEach())
+					time.Sleep(pause)
+				}
+				fail(c)
+				time.Sleep(time.Second)
+				c.expect(0, pushes-int64(time.Second/pause), pushes)
+			})
+		})
+	}
+}
+
+func TestState_ASuccessorTakesTheNewestCheckpoint(t *testing.T) {
+	t.Parallel()
+	for _, stale := range []int{0, 2} { // One of them becomes the primary.
+		t.Run("", func(t *testing.T) {
+			inBubble(t, func(t *testing.T) {
+				c := newChangedMeters(t, 3, func(o *workload.StateOptions[sums]) { o.Interval = 100 * time.Millisecond })
+				own := []sample{{Key: c.keyOf(1), Value: 1}}
+				c.Cut(1, stale)
+				c.push(1, own)
+				time.Sleep(120 * time.Millisecond)
+				c.Kill(1)
+				c.Heal()
+				time.Sleep(time.Second)
+				if sum := c.read(0, question{})[own[0].Key]; sum != 1 {
+					t.Errorf("the sum is %d, want 1", sum)
+				}
+			})
+		})
+	}
+}
+
+func TestState_AnOldPrimaryDoesNotBringItsStateBack(t *testing.T) {
+	inBubble(t, func(t *testing.T) {
+		c := newChangedMeters(t, 3, func(o *workload.StateOptions[sums]) { o.Interval = time.Hour })
+		key := c.keyOf(1)
+		for range 10 { // These are lost, and have more changes than the successor makes.
+			c.push(0, []sample{{Key: key, Value: 100}})
+		}
+		c.Partition(1)
+		time.Sleep(2 * time.Second)
+		c.push(0, []sample{{Key: key, Value: 1}})
+		c.Heal()
+		c.WaitHealthy()
+		c.rollOut(0, 2)
+		if sum := c.read(1, question{})[key]; sum != 1 {
+			t.Errorf("the sum is %d, want 1", sum)
+		}
+	})
+}
+
+func TestState_SendsAnUnchangedValueOnlyToANewProcess(t *testing.T) {
+	inBubble(t, func(t *testing.T) {
+		c := newMeters(t, 3)
+		c.push(0, oneEach())
+		time.Sleep(2 * time.Second)
+		saves := c.App(0).saves.Load()
+		c.expect(0, 1, 1)
+		time.Sleep(time.Minute)
+		if more := c.App(0).saves.Load() - saves; more != 0 {
+			t.Errorf("Save was called %d times without a change", more)
+		}
+		for _, i := range []int{1, 2, 0} {
+			c.Kill(i)
+			must(t, c.Start(i))
+			must(t, c.Node(i).WaitReady(t.Context()))
+		}
+		c.expect(0, 1, 1)
+	})
+}
+
+func TestState_TellsOfALossAndOnlyOfThat(t *testing.T) {
+	t.Parallel()
+	for name, hasTable := range map[string]bool{"alone": false, "next to a table": true} {
+		t.Run(name, func(t *testing.T) {
+			inBubble(t, func(t *testing.T) {
+				c := &meters{t: t}
+				c.Cluster = clustertest.NewCluster(t, 3, func(node *clusterkit.ClusterKit) *meter {
+					if hasTable {
+						replica.New[string](node, "names", replica.Options{})
+					}
+					return newMeter(node, nil)
+				})
+				if isDurable := c.Node(0).Snapshot().Nodes[0].Storage == clusterkit.StorageDurable; isDurable != hasTable {
+					t.Errorf("the node is durable: %v, want %v", isDurable, hasTable)
+				}
+				c.push(0, oneEach())
+				c.rollOut(0, 1, 2)
+				c.expect(0, 1, 1)
+				if losses := c.losses(); losses != 0 {
+					t.Errorf("OnLoss was called %d times without a loss", losses)
+				}
+				c.Kill(0, 1, 2)
+				c.Restart(0, 1, 2)
+				c.WaitHealthy()
+				c.expect(0, 0, 0)
+				if losses := c.losses(); losses != 6 {
+					t.Errorf("OnLoss was called %d times, want once for each of 6 partitions", losses)
+				}
+			})
+		})
+	}
+}
+
+func TestState_ARolloutMayAddIt(t *testing.T) {
+	inBubble(t, func(t *testing.T) {
+		isNew := false
+		c := &meters{t: t}
+		c.Cluster = clustertest.NewCluster(t, 3, func(node *clusterkit.ClusterKit) *meter {
+			workload.Route(node, "old", func(*http.Request) string { return "key" }, http.NotFoundHandler())
+			if isNew {
+				return newMeter(node, nil)
+			}
+			return nil
+		})
+		isNew = true
+		c.rollOut(0, 1, 2)
+		c.push(0, oneEach())
+		c.rollOut(0, 1, 2)
+		c.expect(0, 1, 1)
+	})
+}
+
+func TestState_ABuildThatCannotLoadOrSaveHaltsTheRollout(t *testing.T) {
+	t.Parallel()
+	errBug := errors.New("a bug of the new build")
+	// Only one partition has the key, so the node's other copies succeed.
+	const key = "key-0"
+	for name, change := range map[string]func(*workload.StateOptions[sums]){
+		"Load": func(o *workload.StateOptions[sums]) {
+			load := o.Load
+			o.Load = func(r io.Reader) (sums, error) {
+				s, err := load(r)
+				if s[key] > 0 {
+					return nil, errBug
+				}
+				return s, err
+			}
+		},
+		"Save": func(o *workload.StateOptions[sums]) {
+			save := o.Save
+			o.Save = func(s sums, w io.Writer) error {
+				if s[key] > 0 {
+					panic(errBug)
+				}
+				return save(s, w)
+			}
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			inBubble(t, func(t *testing.T) {
+				c := newMeters(t, 3)
+				c.push(0, oneEach())
+				c.change = change
+				must(t, c.Stop(2))
+				must(t, c.Start(2))
+				ctx, cancel := context.WithTimeout(t.Context(), 2*time.Minute)
+				defer cancel()
+				if err := c.Node(2).WaitReady(ctx); err == nil || !strings.Contains(err.Error(), errBug.Error()) {
+					t.Errorf("WaitReady returned %v, want the error of %s", err, name)
+				}
+				c.expect(0, 1, 1)
+				c.change = nil
+				c.rollOut(2)
+				c.WaitHealthy()
+				c.expect(2, 1, 1)
+			})
+		})
+	}
+}
+
+func TestState_ASuccessorThatCannotLoadPassesThePartitionOn(t *testing.T) {
+	inBubble(t, func(t *testing.T) {
+		c := newMeters(t, 3)
+		var isBroken atomic.Bool
+		c.change = func(o *workload.StateOptions[sums]) {
+			load := o.Load
+			o.Load = func(r io.Reader) (sums, error) {
+				if isBroken.Load() {
+					return nil, errRejected
+				}
+				return load(r)
+			}
+		}
+		c.rollOut(2)
+		c.WaitHealthy()
+		c.push(0, oneEach())
+		isBroken.Store(true)
+		must(t, c.Stop(1))
+		time.Sleep(time.Minute)
+		c.expect(0, 1, 1)
+	})
+}
+
+func TestState_SplitNeedsItsFunctionAndSurvivesItsPanic(t *testing.T) {
+	inBubble(t, func(t *testing.T) {
+		c := newChangedMeters(t, 3, func(o *workload.StateOptions[sums]) { o.Split = nil })
+		c.push(0, oneEach())
+		err := c.Node(0).Admin().SplitPartitions(t.Context(), 12)
+		if err == nil || !strings.Contains(err.Error(), "StateOptions.Split") {
+			t.Fatalf("the split returned %v, want a refusal that names the option", err)
+		}
+		var isBroken atomic.Bool
+		c.change = func(o *workload.StateOptions[sums]) {
+			split := o.Split
+			o.Split = func(s sums, moves func(string) bool) sums {
+				if isBroken.Load() {
+					clear(s)
+					panic("a bug")
+				}
+				return split(s, moves)
+			}
+		}
+		c.rollOut(0, 1, 2)
+		isBroken.Store(true)
+		c.split(12)
+		time.Sleep(10 * time.Second)
+		isBroken.Store(false)
+		c.expect(0, 1, 1)
+	})
+}
+
+func TestState_AFollowerDividesACheckpointFromBeforeTwoSplits(t *testing.T) {
+	inBubble(t, func(t *testing.T) {
+		var savingFails atomic.Bool
+		c := newChangedMeters(t, 3, func(o *workload.StateOptions[sums]) {
+			save := o.Save
+			o.Save = func(s sums, w io.Writer) error {
+				if savingFails.Load() {
+					return errRejected
+				}
+				return save(s, w)
+			}
+		})
+		c.push(0, oneEach())
+		time.Sleep(time.Second)
+		savingFails.Store(true)
+		c.split(12)
+		must(t, c.Node(0).Admin().SplitPartitions(t.Context(), 24))
+		c.Kill(1)
+		time.Sleep(time.Second)
+		c.expect(0, 1, 1)
+	})
+}
+
+func TestState_ReportsCheckpointsThatKeepFailing(t *testing.T) {
+	inBubble(t, func(t *testing.T) {
+		c := newChangedMeters(t, 3, func(o *workload.StateOptions[sums]) { o.MaxBytes = 1000 })
+		c.push(0, []sample{{Key: strings.Repeat("k", 2000), Value: 1}})
+		time.Sleep(30 * time.Second)
+		problems := fmt.Sprint(c.Node(0).Health().Problems)
+		if !strings.Contains(problems, `"state.sums"`) || !strings.Contains(problems, "StateOptions.MaxBytes") {
+			t.Errorf("the problems are %q, want the state and the option", problems)
+		}
+	})
+}
+
+// Routes and jobs share a value that exceeds a frame, and whose handover outlasts the wait for a failover.
+func TestState_MovesALargeAndSlowValueForRoutesAndJobs(t *testing.T) {
+	inBubble(t, func(t *testing.T) {
+		content := bytes.Repeat([]byte("0123456789"), 1<<20)
+		var isSlow atomic.Bool
+		var jobSaw atomic.Int64
+		c := clustertest.NewCluster(t, 2, func(node *clusterkit.ClusterKit) http.Handler {
+			files := workload.NewState(node, strings.Repeat("n", 45), workload.StateOptions[*bytes.Buffer]{
+				New: func() *bytes.Buffer { return new(bytes.Buffer) },
+				Save: func(b *bytes.Buffer, w io.Writer) error {
+					_, err := w.Write(b.Bytes())
+					return err
+				},
+				Load: func(r io.Reader) (*bytes.Buffer, error) {
+					if isSlow.Load() {
+						time.Sleep(8 * time.Second)
+					}
+					all, err := io.ReadAll(r)
+					return bytes.NewBuffer(all), err
+				},
+			})
+			workload.RunOnPrimary(node, "measure", func(ctx context.Context, _ int, _ clusterkit.FencingToken) error {
+				return files.View(ctx, func(b *bytes.Buffer) error {
+					jobSaw.Store(int64(b.Len()))
+					return nil
+				})
+			})
+			keyOf := func(*http.Request) string { return "file" }
+			return workload.Route(node, "file", keyOf, http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+				err := files.Update(r.Context(), func(b *bytes.Buffer) error {
+					if r.Method == http.MethodPut {
+						b.Write(content)
+					} else if !bytes.Equal(b.Bytes(), content) {
+						return errors.New("the content differs")
+					}
+					return nil
+				})
+				if err != nil {
+					http.Error(w, err.Error(), http.StatusInternalServerError)
+				}
+			}))
+		}, withConfig(func(c *clusterkit.Config) { c.PartitionCount = 1 }))
+		request := func(node int, method string) {
+			response := httptest.NewRecorder()
+			c.App(node).ServeHTTP(response, httptest.NewRequestWithContext(t.Context(), method, "/", nil))
+			if response.Code != http.StatusOK {
+				t.Errorf("%s: %d %s", method, response.Code, response.Body)
+			}
+		}
+		request(1, http.MethodPut)
+		isSlow.Store(true)
+		must(t, c.Stop(0))
+		request(1, http.MethodGet)
+		time.Sleep(time.Second)
+		if saw := jobSaw.Load(); saw != int64(len(content)) {
+			t.Errorf("the job has seen %d bytes, want %d", saw, len(content))
+		}
+	})
+}
+
+func TestState_RefusesAnyOtherContext(t *testing.T) {
+	inBubble(t, func(t *testing.T) {
+		c := newMeters(t, 2)
+		view := func(ctx context.Context, node int) error {
+			return c.App(node).state.View(ctx, func(sums) error { return nil })
+		}
+		if err := view(t.Context(), 0); !errors.Is(err, clusterkit.ErrInvalid) {
+			t.Errorf("View with a plain context returned %v, want ErrInvalid", err)
+		}
+		kept := make(chan context.Context, 6)
+		workload.RunOnPrimary(c.Node(0), "leak", func(ctx context.Context, _ int, _ clusterkit.FencingToken) error {
+			kept <- context.WithoutCancel(ctx)
+			return nil
+		})
+		ctx := <-kept
+		must(t, view(ctx, 0))
+		if err := view(ctx, 1); !errors.Is(err, clusterkit.ErrInvalid) {
+			t.Errorf("View on another node returned %v, want ErrInvalid", err)
+		}
+		must(t, c.Node(0).Admin().Drain(t.Context(), c.Node(0).GetMyNodeID(), nil))
+		if err := view(ctx, 0); !errors.Is(err, clusterkit.ErrNotPrimary) {
+			t.Errorf("View after a drain returned %v, want ErrNotPrimary", err)
+		}
+	})
+}
+
+func TestState_ALateStoreStopsANodeThatHasBecomeVolatile(t *testing.T) {
+	inBubble(t, func(t *testing.T) {
+		c := newMeters(t, 1)
+		node := c.Node(0)
+		defer c.Kill(0)
+		node.OnPartitionChange(func(string, *clusterkit.Node, *clusterkit.Node) {})
+		<-node.Done()
+		if err := node.Err(); !errors.Is(err, clusterkit.ErrInvalid) {
+			t.Errorf("the node has ended with %v, want ErrInvalid", err)
+		}
+	})
+}
