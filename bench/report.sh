@@ -64,6 +64,7 @@ step join bin/bench join -megabytes 1000 -rounds 3 -plots bin/plots &&
 step slow bin/bench slow -system table -rounds 3
 step slow-store bin/bench slow -system store-blocked,store-slow -rounds 3
 step store bin/bench store -rounds 5
+step shards bin/bench shards
 step scan bin/bench scan
 step archive bin/bench archive
 step import bin/bench import

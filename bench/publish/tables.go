@@ -97,6 +97,26 @@ var tables = map[string]table{
 			{title: "gain, ×", system: "store", show: gainOver("store-by-hand")},
 		},
 	},
+	"shards": {
+		all: line{title: "per second", step: "shards"},
+		rows: []line{
+			{title: "samples in batches of 1,000", metric: "shards: samples in batches of 1,000"},
+			{title: "single calls to another node", metric: "shards: single calls to another node"},
+		},
+		columns: []line{
+			{title: "routes", system: "routes", show: median},
+			{title: "functions", system: "functions", show: median},
+			{title: "gain, ×", system: "functions", show: gainOver("routes")},
+		},
+	},
+	"shard-moves": {
+		all:  line{title: "a planned move, ms", step: "shards", system: "functions"},
+		rows: []line{{title: "1 kB", metric: "shards: 1 kB"}, {title: "100 MB", metric: "shards: 100 MB"}},
+		columns: []line{
+			{title: "pause", metric: ": pause"},
+			{title: "beyond `Save`, transfer and `Load`", metric: ": pause beyond Save, transfer and Load"},
+		},
+	},
 	"join": {
 		all: line{title: "a fourth node joins", step: "join", system: "table"},
 		rows: []line{

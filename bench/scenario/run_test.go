@@ -127,6 +127,8 @@ func TestSuite_ReportsEveryHeadlineAndPlot(t *testing.T) {
 			column = 2 // that of the system plain
 		} else if strings.HasPrefix(metric, "own store: ") {
 			column = 4 // that of the system store
+		} else if strings.HasPrefix(metric, "shards: ") {
+			column = 6 // that of the system functions
 		}
 		if cells := strings.Split(row, "|"); len(cells) <= column || strings.TrimSpace(cells[column]) == "" {
 			t.Errorf("the table has no figure for %q:\n%s", metric, output)

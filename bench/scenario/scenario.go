@@ -13,7 +13,7 @@ func All(peers Peers) []command.Group {
 	return []command.Group{
 		{Title: "Start here", Commands: []command.Command{
 			suiteCommand(peers), runCommand(peers), failoverCommand, joinCommand, storeCommand, archiveCommand,
-			scanCommand, importCommand,
+			scanCommand, importCommand, shardsCommand,
 		}},
 		{Title: "Demonstrations", Commands: []command.Command{demoCommand, tourCommand}},
 		{Title: "The control plane", Commands: []command.Command{

@@ -61,6 +61,11 @@ var suiteHeadlines = []string{
 	storeInsideMetric,
 	storeOverHTTPMetric,
 	system.RollingRestartMetric,
+	shardsBatchMetric,
+	shardsBatchMetric + ", advantage over " + withRoutes,
+	shardsCallMetric,
+	shardsCallMetric + ", advantage over " + withRoutes,
+	"shards: 1 kB" + shardsBeyondMetric,
 }
 
 // suiteSteps returns the command lines of the suite. The failover comes first, because most users look for that figure,
@@ -78,6 +83,7 @@ func suiteSteps(peers Peers) []string {
 		"run " + systems(peers.Loads) + " -workload write,read -keys 100000 -callers 1,4,16,64,256 -duration 3s",
 		"scan -runs 3",
 		"store -rounds 2 -duration 1s",
+		"shards -rounds 1 -kilobytes 1", // Release 0.1.0 cannot run it, so with -baseline it must come last.
 	}
 }
 
@@ -104,7 +110,7 @@ func runSuite(ctx context.Context, env *command.Env, steps []string, invoke func
 func suiteCommand(peers Peers) command.Command {
 	return command.Command{
 		Name:    "suite",
-		Summary: "report on failovers, lookups, formation, joins, the hook, a slow node, loads, scans and own stores",
+		Summary: "report on failovers, lookups, joins, the hook, a slow node, loads, scans, own stores and shards",
 		Setup: func(flags command.Flags) command.Run {
 			if html := flags.Lookup("html"); html.Value.String() == "" {
 				root, _ := cluster.Root() // Outside a checkout, the path is relative to the working directory.

@@ -26,6 +26,9 @@ func (e *StatusError) Error() string {
 	return fmt.Sprintf("%s: status %d: %.300s", e.URL, e.Status, bytes.TrimSpace(e.Body))
 }
 
+// Text is the body of a request that Node.Do sends as it is.
+type Text string
+
 // URL returns the URL of a path on one of the node's ports.
 func (n *Node) URL(port Port, path string) string { return n.scheme + "://" + n.Addr(port) + path }
 
@@ -46,7 +49,7 @@ func (n *Node) Get(ctx context.Context, path string, response any) error {
 }
 
 // Do sends one request, with the node's token if the port is HTTP. It encodes body as JSON unless
-// body is nil. It decodes the result into response, which may be nil, or a *[]byte for the raw body.
+// body is nil or a Text. It decodes the result into response, which may be nil, or a *[]byte for the raw body.
 // A status other than 200 yields a *StatusError.
 func (n *Node) Do(ctx context.Context, method string, port Port, path string, body, response any) error {
 	_, err := n.do(ctx, method, port, path, http.Header{}, body, response)
@@ -57,7 +60,9 @@ func (n *Node) do(
 	ctx context.Context, method string, port Port, path string, header http.Header, body, response any,
 ) (http.Header, error) {
 	var encoded bytes.Buffer
-	if body != nil {
+	if text, ok := body.(Text); ok {
+		encoded.WriteString(string(text))
+	} else if body != nil {
 		header.Set("Content-Type", "application/json")
 		if err := json.NewEncoder(&encoded).Encode(body); err != nil {
 			return nil, err
