@@ -25,8 +25,9 @@ type WorkloadStats struct {
 func (s scrape) collectWorkloads(all []WorkloadStats) {
 	for _, stats := range all {
 		for outcome, count := range stats.Requests {
-			s.send(prometheus.CounterValue, "route_requests_total", "Routed requests, by what this node did: local, "+
-				"forwarded, invalid (a bad key or body), unavailable (status 503) or unknown (502).",
+			s.send(prometheus.CounterValue, "route_requests_total", "Routed requests and items of functions, by what "+
+				"this node did: local, failed (a function's error), forwarded, invalid (a bad key or body), "+
+				"unavailable (status 503) or unknown (502).",
 				float64(count), []string{"route", "outcome"}, []string{stats.Workload.Name, outcome})
 		}
 		if stats.Workload.Kind == topology.WorkloadRoute {

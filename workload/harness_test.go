@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"io"
 	"maps"
+	"net/http"
 	"sync"
 	"sync/atomic"
 	"testing"
@@ -230,6 +231,20 @@ func (c *meters) keyOf(node int) string {
 	}
 	c.t.Fatalf("node %d owns no key", node)
 	return ""
+}
+
+// get returns the response of a node's HTTP API.
+func (c *meters) get(node int, path string) string {
+	c.t.Helper()
+	self := c.Node(node).Snapshot().Node(c.Node(node).GetMyNodeID())
+	request, err := http.NewRequestWithContext(c.t.Context(), http.MethodGet, "http://"+self.IP+path, nil)
+	must(c.t, err)
+	response, err := c.HTTPClient().Do(request)
+	must(c.t, err)
+	defer response.Body.Close()
+	body, err := io.ReadAll(response.Body)
+	must(c.t, err)
+	return string(body)
 }
 
 // losses returns the calls of OnLoss on the running nodes.

@@ -32,8 +32,8 @@ func NewQuery[T, R any](
 // [Func.Call]. If answers are missing, it returns the others together with a [*PartialError].
 //
 // Each key belongs to exactly one answer, even during a move or a split. The answers are no snapshot of one moment.
-// A split waits a second for the function. If that then finds its [State] divided before it has changed it, its answer
-// is dropped, and both halves are asked.
+// A split waits 250 ms for the function. If that then finds its [State] divided before it has changed it, its answer is
+// dropped, and both halves are asked.
 func (q *Query[T, R]) AskAll(ctx context.Context, question T) ([]R, error) {
 	argument, _, err := q.encodeArgument(nil, &question)
 	if err != nil {

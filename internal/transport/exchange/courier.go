@@ -38,6 +38,8 @@ const (
 	kindFailed  // the handler has ended without a response
 )
 
+var failedFrame = [frameHeaderBytes]byte{kindFailed}
+
 var (
 	errMalformed  = errors.New("the other node has sent a malformed message")
 	errOfferEnded = errors.New("the other node has dropped the rest of its message")
@@ -50,8 +52,9 @@ var (
 // but divides none, and modifies none.
 type Message [][]byte
 
-// Handler serves a request. Its context has the caller's deadline, and ends when the caller leaves.
-type Handler func(ctx context.Context, request Message) Message
+// Handler serves a request, and calls respond once. Its context has the caller's deadline, and ends when the caller
+// leaves. For a large response, respond returns only when the caller has it, or has given up.
+type Handler func(ctx context.Context, request Message, respond func(Message))
 
 // Courier exchanges messages of any size with the couriers of the same protocol on other nodes.
 // It is safe for concurrent use.
@@ -73,7 +76,7 @@ func NewCourier(peers *pool.Pool, protocol string) *Courier {
 // Call sends a request to another node, and returns the response. Lanes share the connection equally. If the error
 // matches rpc.ErrNotSent, the handler has not run, and never will.
 func (c *Courier) Call(ctx context.Context, nodeID string, lane int, request Message) (Message, error) {
-	frame, offer := c.pack(request)
+	frame, offer, _ := c.pack(request)
 	if offer != 0 {
 		defer c.offers.Withdraw(offer)
 	}
@@ -119,13 +122,18 @@ func (c *Courier) handle(lifetime context.Context, request *rpc.Request, caller 
 		defer c.handlers.Add(-1)
 		ctx, cancel := contextOf(request)
 		defer cancel()
-		response := []byte{kindFailed, frameHeaderBytes - 1: 0}
-		defer func() { request.Respond(response) }()
-		if message, err := c.unpack(ctx, caller, 0, frame); err != nil {
-			response = refusal(err)
-		} else {
-			response, _ = c.pack(handler(ctx, message))
+		defer request.Respond(failedFrame[:]) // Only the first response counts.
+		message, err := c.unpack(ctx, caller, 0, frame)
+		if err != nil {
+			request.Respond(refusal(err))
+			return
 		}
+		handler(ctx, message, func(response Message) {
+			frame, _, taken := c.pack(response)
+			if request.Respond(frame); taken != nil {
+				wakeup.Wait(lifetime, taken)
+			}
+		})
 	})
 }
 
@@ -142,19 +150,16 @@ func contextOf(request *rpc.Request) (ctx context.Context, cancel context.Cancel
 
 // take returns the next piece of an offer, or nil.
 func (c *Courier) take(offer uint64) (piece []byte) {
-	isLast := false
 	c.offers.Take(offer, func(pieces [][]byte) int {
-		piece, isLast = pieces[0], len(pieces) == 1
+		piece = pieces[0]
 		return 1
 	})
-	if isLast {
-		c.offers.Withdraw(offer)
-	}
 	return piece
 }
 
-// pack returns a frame with the first pieces of m, and the ID of the offer of the others, or 0 if there are none.
-func (c *Courier) pack(m Message) (frame []byte, offer uint64) {
+// pack returns a frame with the first pieces of m. If there are others, it also returns the ID of their offer, and
+// the result of Offers.Add.
+func (c *Courier) pack(m Message) (frame []byte, offer uint64, ended <-chan struct{}) {
 	inline, size := 0, 0
 	for ; inline < len(m) && (inline == 0 || size+len(m[inline]) <= PieceBytes); inline++ {
 		size += len(m[inline])
@@ -162,13 +167,13 @@ func (c *Courier) pack(m Message) (frame []byte, offer uint64) {
 	if inline < len(m) {
 		// A restarted node must not serve the ID of its earlier process.
 		offer = rand.Uint64() | 1 //#nosec G404 -- only authenticated nodes can ask for an offer
-		c.offers.Add(offer, m[inline:]...)
+		ended = c.offers.Add(offer, m[inline:]...)
 	}
 	frame = appendHeader(make([]byte, 0, frameHeaderBytes+size), kindMessage, len(m)-inline, offer)
 	for _, piece := range m[:inline] {
 		frame = append(frame, piece...)
 	}
-	return frame, offer
+	return frame, offer, ended
 }
 
 // unpack returns the message that a frame of another node begins. It has at least one piece, which may be empty.
@@ -177,8 +182,12 @@ func (c *Courier) unpack(ctx context.Context, nodeID string, lane int, frame []b
 		return nil, errMalformed
 	}
 	m := Message{frame[frameHeaderBytes:]}
-	for range binary.LittleEndian.Uint32(frame[1:]) {
-		take := appendHeader(nil, kindTake, 0, binary.LittleEndian.Uint64(frame[5:]))
+	offered := binary.LittleEndian.Uint32(frame[1:])
+	if offered == 0 {
+		return m, nil
+	}
+	take := appendHeader(nil, kindTake, 0, binary.LittleEndian.Uint64(frame[5:]))
+	for range offered {
 		piece, err := Call(ctx, c.conns, nodeID, lane, take)
 		if err != nil {
 			// The error must not match rpc.ErrNotSent, which would deny that the request has arrived.
@@ -189,6 +198,7 @@ func (c *Courier) unpack(ctx context.Context, nodeID string, lane int, frame []b
 		}
 		m = append(m, piece)
 	}
+	_, _ = Call(ctx, c.conns, nodeID, lane, take) // This ends the offer, which would otherwise expire.
 	return m, nil
 }
 

@@ -2,7 +2,6 @@ package exchange
 
 import (
 	"cmp"
-	"maps"
 	"sync"
 	"time"
 )
@@ -26,10 +25,11 @@ type offer[V any] struct {
 	bytes int64 // the size of items
 	// made is when Expire first saw the offer. touched is that time too, or when the offer was last asked for.
 	made, touched time.Time
+	ended         chan struct{} // closed when the offer ends
 }
 
-// Add appends items to an offer, which it creates if necessary.
-func (s *Offers[K, V]) Add(key K, items ...V) {
+// Add appends items to an offer, which it creates if necessary. The result is closed when the offer ends.
+func (s *Offers[K, V]) Add(key K, items ...V) (ended <-chan struct{}) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.offers == nil {
@@ -37,13 +37,14 @@ func (s *Offers[K, V]) Add(key K, items ...V) {
 	}
 	o := s.offers[key]
 	if o == nil {
-		o = new(offer[V])
+		o = &offer[V]{ended: make(chan struct{})}
 		s.offers[key] = o
 	}
 	o.items = append(o.items, items...)
 	for _, item := range items {
 		o.bytes += s.Size(item)
 	}
+	return o.ended
 }
 
 // Take passes the remaining items of an offer to use, and removes as many of the first ones as it returns. If there are
@@ -53,7 +54,7 @@ func (s *Offers[K, V]) Take(key K, use func(items []V) (used int)) bool {
 	defer s.mu.Unlock()
 	o := s.offers[key]
 	if o == nil || len(o.items) == 0 {
-		delete(s.offers, key)
+		s.end(key)
 		return false
 	}
 	o.touched = time.Now()
@@ -70,7 +71,15 @@ func (s *Offers[K, V]) Take(key K, use func(items []V) (used int)) bool {
 func (s *Offers[K, V]) Withdraw(key K) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	delete(s.offers, key)
+	s.end(key)
+}
+
+// end removes an offer, if it exists. The caller holds s.mu.
+func (s *Offers[K, V]) end(key K) {
+	if o := s.offers[key]; o != nil {
+		close(o.ended)
+		delete(s.offers, key)
+	}
 }
 
 // Bytes returns the size of all items.
@@ -89,9 +98,11 @@ func (s *Offers[K, V]) Expire() (remaining int) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	now := time.Now()
-	maps.DeleteFunc(s.offers, func(_ K, o *offer[V]) bool {
+	for key, o := range s.offers {
 		o.made, o.touched = cmp.Or(o.made, now), cmp.Or(o.touched, now)
-		return now.Sub(o.touched) >= s.Idle || (s.Lifetime > 0 && now.Sub(o.made) >= s.Lifetime)
-	})
+		if now.Sub(o.touched) >= s.Idle || (s.Lifetime > 0 && now.Sub(o.made) >= s.Lifetime) {
+			s.end(key)
+		}
+	}
 	return len(s.offers)
 }

@@ -91,3 +91,10 @@ func MarkRefused(w http.ResponseWriter, id string) {
 		w.Header().Set(RefusedHeader, id)
 	}
 }
+
+// IsEventSource reports whether a request looks like that of a browser's EventSource. A client that posts, or that
+// accepts other types too, as one of MCP does, reads the status, and would take 200 for a success.
+func IsEventSource(r *http.Request) bool {
+	accept := r.Header["Accept"]
+	return r.Method == http.MethodGet && len(accept) == 1 && accept[0] == "text/event-stream"
+}

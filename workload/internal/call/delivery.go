@@ -251,7 +251,7 @@ func (d *delivery) exchange(nodeID string, lane int, request []byte) (exchange.M
 	responses := make(chan exchange.Message, 1)
 	s.workers.Run(d.host.Lifetime, func() {
 		defer close(responses)
-		responses <- s.serve(ctx, exchange.Message{request})
+		s.serve(ctx, exchange.Message{request}, func(response exchange.Message) { responses <- response })
 	})
 	select {
 	case response, ok := <-responses:

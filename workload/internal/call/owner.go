@@ -30,10 +30,10 @@ type group struct {
 }
 
 // serve is the owner's side of a message, from this node or another.
-func (s *Service) serve(ctx context.Context, message exchange.Message) exchange.Message {
+func (s *Service) serve(ctx context.Context, message exchange.Message, respond func(exchange.Message)) {
 	h, tasks, err := decodeRequest(message[0])
 	if err != nil {
-		return nil // The caller finds the response malformed in turn.
+		return // The caller gets exchange.ErrNoResponse.
 	}
 	ctx, span := s.tracer.start(extractTrace(ctx, h.trace), trace.SpanKindServer, h.name, s.host.NodeID, len(tasks))
 	if f, refusal, err := s.admit(ctx, h); err != nil {
@@ -43,14 +43,14 @@ func (s *Service) serve(ctx context.Context, message exchange.Message) exchange.
 		}
 	} else {
 		request := s.host.Requests.Begin(ctx, f.Grace)
-		defer request.End()
+		defer request.End() // A stopping node also waits until the caller has the response.
 		s.runGroups(f.group(request, h, tasks))
 	}
 	if span != nil {
 		hasFailed := func(t task) bool { return t.status != statusDone && t.status != statusRetry }
 		s.tracer.end(span, topology.CountFunc(tasks, hasFailed))
 	}
-	return encodeResponse(tasks)
+	respond(encodeResponse(tasks))
 }
 
 // admit returns the function of a request, once this node has the caller's topology. If it cannot serve the request, it

@@ -26,6 +26,9 @@ import (
 	"github.com/skshohagmiah/clusterkit/internal/util/wakeup"
 )
 
+// splitQueryTimeout is how long a split waits for a query. All partitions wait too, and the leader soon gives up.
+const splitQueryTimeout = 250 * time.Millisecond
+
 // ErrHeldBack means that a release is waiting for earlier requests. The release has limits of its own.
 var ErrHeldBack = errors.New("the owner of the key is handing it over")
 
@@ -216,8 +219,10 @@ func (s *Set) CancelLost(ctx context.Context) {
 func (s *Set) Demote(ctx context.Context, partition int, isSplit bool) {
 	holds := s.filter(func(h *Hold) bool { return h.Uses(partition) && (!isSplit || !h.isRequest()) })
 	cancelHolds(holds)
-	queries := s.filter(func(h *Hold) bool { return isSplit && h.isQuery && h.Uses(partition) })
-	awaitHolds(ctx, append(holds, queries...), inflight.CancelTimeout)
+	awaitHolds(ctx, holds, inflight.CancelTimeout)
+	if isSplit {
+		awaitHolds(ctx, s.filter(func(h *Hold) bool { return h.isQuery && h.Uses(partition) }), splitQueryTimeout)
+	}
 }
 
 // AwaitRegistration implements attach.Handover.

@@ -7,6 +7,8 @@ import (
 	"net/http"
 	"strconv"
 	"strings"
+
+	"github.com/skshohagmiah/clusterkit/internal/transport/keyed"
 )
 
 // protocol is what a client speaks on top of HTTP. It decides how the route reports an error.
@@ -46,17 +48,10 @@ func clientProtocol(r *http.Request) protocol {
 		return p
 	case r.Header.Get("Connect-Protocol-Version") != "" || r.URL.Query().Get("connect") == "v1":
 		return connectUnary
-	case isEventSource(r):
+	case keyed.IsEventSource(r):
 		return eventStream
 	}
 	return plainHTTP
-}
-
-// isEventSource reports whether a request looks like that of a browser's EventSource. A client that posts, or that
-// accepts other types too, as one of MCP does, reads the status, and would take 200 for a success.
-func isEventSource(r *http.Request) bool {
-	accept := r.Header["Accept"]
-	return r.Method == http.MethodGet && len(accept) == 1 && accept[0] == "text/event-stream"
 }
 
 // hasMessages reports whether a body consists of the messages that parseMessage understands.

@@ -98,7 +98,9 @@ func (s *Store[T]) Open() (err error) {
 
 // Run serves the other nodes until ctx is done.
 func (s *Store[T]) Run(ctx context.Context) error {
-	s.courier.Serve(ctx, s.listener, s.serve)
+	s.courier.Serve(ctx, s.listener, func(ctx context.Context, request exchange.Message, respond func(exchange.Message)) {
+		respond(s.serve(ctx, request))
+	})
 	return nil
 }
 

@@ -1,0 +1,52 @@
+package call
+
+import (
+	"bytes"
+	"testing"
+
+	"pgregory.net/rapid"
+)
+
+func TestProtocol_RequestsComeBackEqualAndPartsAreRefused(t *testing.T) {
+	rapid.Check(t, func(t *rapid.T) {
+		h := header{name: "add", codecs: "cbor,raw", version: rapid.Uint64().Draw(t, "version")}
+		h.partitions = rapid.SampledFrom([]int{0, 300}).Draw(t, "partitions")
+		question := rapid.SliceOf(rapid.Byte()).Draw(t, "question")
+		items := rapid.SliceOfN(rapid.Custom(func(t *rapid.T) *Item {
+			if h.partitions > 0 {
+				return &Item{Argument: question, partition: rapid.IntRange(0, h.partitions-1).Draw(t, "partition")}
+			}
+			return &Item{Key: rapid.StringN(1, -1, -1).Draw(t, "key"), Argument: rapid.SliceOf(rapid.Byte()).Draw(t, "item")}
+		}), 1, -1).Draw(t, "items")
+		request, used := encodeRequest(h, items)
+		got, tasks, err := decodeRequest(request)
+		if err != nil || used != len(items) || len(tasks) != used || got.name != h.name || got.version != h.version {
+			t.Fatalf("decoded %+v, %d tasks, %v", got, len(tasks), err)
+		}
+		for i, task := range tasks {
+			if item := items[i]; task.key != item.Key || task.partition != item.partition ||
+				!bytes.Equal(task.argument, item.Argument) {
+				t.Fatalf("task %d is %+v, want %+v", i, task, item)
+			}
+		}
+		if _, _, err := decodeRequest(request[:rapid.IntRange(0, len(request)-1).Draw(t, "length")]); err == nil {
+			t.Fatal("a part of the request was accepted")
+		}
+	})
+}
+
+func TestProtocol_AnyBytesAreSafeToDecode(t *testing.T) {
+	rapid.Check(t, func(t *rapid.T) {
+		b := rapid.SliceOf(rapid.ByteMax(8)).Draw(t, "bytes")
+		if _, tasks, _ := decodeRequest(b); len(tasks) > len(b) {
+			t.Fatalf("%d bytes have %d tasks", len(b), len(tasks))
+		}
+		items := []*Item{{}, {}}
+		if decodeResponse([][]byte{b}, items) == nil && items[1].status > statusUnavailable {
+			t.Fatalf("the status %d was accepted", items[1].status)
+		}
+		if decodeError(b) == nil {
+			t.Fatal("the error is nil")
+		}
+	})
+}
