@@ -42,9 +42,7 @@ func (c *Client) Propose(ctx context.Context, addr string, e fsm.Entry) (fsm.Res
 	if err != nil {
 		return fsm.Result{}, err
 	}
-	var out fsm.Result
-	err = c.call(ctx, addr, methodPropose, proposal{Format: body[0], Entry: body[1:]}, &out)
-	return out, err
+	return c.fetch[fsm.Result](ctx, addr, methodPropose, proposal{Format: body[0], Entry: body[1:]})
 }
 
 // Crash sends a crash report to the node at addr.
@@ -59,25 +57,17 @@ func (c *Client) WaitServing(ctx context.Context, addr string, request ServingRe
 
 // FailoverTiming returns the durations of a failover that the node at addr knows. See Handler.FailoverTiming.
 func (c *Client) FailoverTiming(ctx context.Context, addr string, id failover.ID) (failover.Timing, error) {
-	var timing failover.Timing
-	err := c.call(ctx, addr, methodFailover, id, &timing)
-	return timing, err
+	return c.fetch[failover.Timing](ctx, addr, methodFailover, id)
 }
 
 // TakeLoad returns the load that the node at addr has counted since the previous call by any node.
 func (c *Client) TakeLoad(ctx context.Context, addr string) (load.Sample, error) {
-	var sample load.Sample
-	err := c.call(ctx, addr, methodLoad, nil, &sample)
-	return sample, err
+	return c.fetch[load.Sample](ctx, addr, methodLoad, nil)
 }
 
 // LoadSummary returns the load of the cluster, as the leader at addr describes it.
 func (c *Client) LoadSummary(ctx context.Context, addr string) (*load.Summary, error) {
-	summary := new(load.Summary)
-	if err := c.call(ctx, addr, methodSummary, nil, summary); err != nil {
-		return nil, err
-	}
-	return summary, nil
+	return c.fetch[*load.Summary](ctx, addr, methodSummary, nil)
 }
 
 // WaitVersion returns nil once the node at addr has applied the version.
@@ -89,9 +79,8 @@ func (c *Client) WaitVersion(ctx context.Context, addr string, version uint64) e
 const methodCompare = "compare"
 
 // Compare returns the checksums of the node at addr. See Handler.Compare.
-func (c *Client) Compare(ctx context.Context, addr, fork string) (sums topology.Checksums, err error) {
-	err = c.call(ctx, addr, methodCompare, fork, &sums)
-	return sums, err
+func (c *Client) Compare(ctx context.Context, addr, fork string) (topology.Checksums, error) {
+	return c.fetch[topology.Checksums](ctx, addr, methodCompare, fork)
 }
 
 // paddingBytes exceeds the payload of one packet, so that a padded request fails on a path that drops
@@ -102,11 +91,15 @@ const paddingBytes = 1500
 // full packet. It closes the connection afterwards, because a DNS name may point to another node next
 // time.
 func (c *Client) Identity(ctx context.Context, addr string) (Identity, error) {
-	var id Identity
 	padding := make([]byte, paddingBytes)
 	_, _ = rand.Read(padding) // never fails; a tunnel cannot compress random bytes
-	err := c.call(ctx, addr, methodIdentity, padding, &id)
-	return id, err
+	return c.fetch[Identity](ctx, addr, methodIdentity, padding)
+}
+
+// fetch performs one RPC whose result is a T.
+func (c *Client) fetch[T any](ctx context.Context, addr, method string, argument any) (result T, err error) {
+	err = c.call(ctx, addr, method, argument, &result)
+	return result, err
 }
 
 // call performs one RPC and decodes the response into result, unless result is nil. A transport error

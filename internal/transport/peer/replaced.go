@@ -14,7 +14,6 @@ type Registration struct {
 }
 
 // IsReplaced reports whether the node at addr knows that the registration has ended.
-func (c *Client) IsReplaced(ctx context.Context, addr string, r Registration) (isReplaced bool, err error) {
-	err = c.call(ctx, addr, methodReplaced, r, &isReplaced)
-	return isReplaced, err
+func (c *Client) IsReplaced(ctx context.Context, addr string, r Registration) (bool, error) {
+	return c.fetch[bool](ctx, addr, methodReplaced, r)
 }
