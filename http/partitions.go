@@ -132,8 +132,7 @@ func (k *keyJSON) setPartition(t *topology.Topology, p *topology.Partition) {
 		switch {
 		case n == nil:
 		case replica.Node == p.Primary:
-			primary := httpjson.NewNodeDocument(n)
-			k.Primary = &primary
+			k.Primary = new(httpjson.NewNodeDocument(n))
 		case replica.State == topology.ReplicaInSync:
 			k.Replicas = append(k.Replicas, httpjson.NewNodeDocument(n))
 		}
