@@ -261,6 +261,7 @@ func TestOptionsFromEnv_SetsFields(t *testing.T) {
 			[]string{"NODE_NAME=two", "DATA_DIR=/data", "ZONE=z", "WEIGHT=3", "BOOTSTRAP=true", "NON_VOTER=1"},
 			Options{NodeName: "two", DataDir: "/data", Zone: "z", Weight: 3, Bootstrap: true, NonVoter: true},
 		},
+		"build": {[]string{"APP_BUILD=v1.4.0"}, Options{Build: "v1.4.0"}},
 		"cluster": {
 			[]string{"CLUSTER_NAME=c", "PARTITION_COUNT=64", "REPLICATION_FACTOR=2", "HASH=md5"},
 			Options{Config: &Config{ClusterName: "c", PartitionCount: 64, ReplicationFactor: 2, Hash: "md5"}},
@@ -344,7 +345,7 @@ func TestOptionsFromEnv_NamesEveryBadVariable(t *testing.T) {
 		"RAFT_BIND_ADDR=2", "GOSSIP_BIND_ADDR=3", "BOOTSTRAP=maybe", "INITIAL_MEMBERS=a:1", "BOOTSTRAP_EXPECT=0",
 		"NODE_NAME=" + long, "ZONE=" + long, "WEIGHT=99999999", "FORWARD_ONLY=y", "NON_VOTER=y", "WITHDRAW=-1s",
 		"LOG_LEVEL=loud", "CLUSTER_NAME=" + long, "PARTITION_COUNT=99999", "REPLICATION_FACTOR=99", "HASH=crc",
-		"ROLE_CHANGE_TIMEOUT=1ms", "CLUSTER_SECRET=s3cret", "CRASH_LINKS_OFF=y",
+		"ROLE_CHANGE_TIMEOUT=1ms", "CLUSTER_SECRET=s3cret", "CRASH_LINKS_OFF=y", "APP_BUILD=a\tb",
 		"MIN_LEASE=1h", "TLS_CA=missing", "TLS_CERT=missing", "TLS_KEY=s3cret", "TLS_DOMAIN=a b",
 		"TLS_HTTP=yes", "GOSSIP_KEYS=s3cret!", "AUTH_TOKEN=s3cret", "AUTH_READS=y", "INSECURE=y", "ALLOWED_CIDRS=10",
 		`ROLES=[{"name":"app","tokens":["s3cret"]}]`, `CLIENT_LIMITS={"bytes":1}`, "TOTAL_CLIENT_LIMITS=5",

@@ -32,6 +32,7 @@ import (
 //	Variable             Field                       Example
 //	NODE_ID              NodeID                      node-1
 //	NODE_NAME            NodeName                    Server-1
+//	APP_BUILD            Build                       v1.4.0
 //	HTTP_ADDR            HTTPAddr                    10.0.0.5:8080
 //	RAFT_ADDR            RaftAddr                    10.0.0.5:9001
 //	GOSSIP_ADDR          GossipAddr                  10.0.0.5:10001
@@ -134,6 +135,7 @@ func envVariables(o *Options, files *TLS) []envVariable {
 	return []envVariable{
 		{"NODE_ID", "NodeID", into(&o.NodeID, parseText)},
 		{"NODE_NAME", "NodeName", into(&o.NodeName, parseText)},
+		{"APP_BUILD", "Build", into(&o.Build, parseText)},
 		{"HTTP_ADDR", "HTTPAddr", into(&o.HTTPAddr, parseAddr)},
 		{"RAFT_ADDR", "RaftAddr", into(&o.RaftAddr, parseAddr)},
 		{"GOSSIP_ADDR", "GossipAddr", into(&o.GossipAddr, parseAddr)},

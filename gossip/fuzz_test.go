@@ -44,8 +44,8 @@ func FuzzDecodeMember(f *testing.F) {
 			RaftAddr: m.RaftAddr, GossipAddr: m.GossipAddr}).Validate(); err != nil {
 			t.Errorf("accepted %q, %q, which is not a valid node: %v", name, b, err)
 		}
-		again, err := encodeMeta(nodeMeta{NodeID: m.NodeID, Raft: m.RaftAddr, HTTP: m.HTTPAddr})
-		if err != nil {
+		again, err := encodeMeta(nodeMeta{NodeID: m.NodeID, Raft: m.RaftAddr, HTTP: m.HTTPAddr, Build: m.Build})
+		if err != nil || m.Build != "" && !bytes.Contains(again, []byte(`"b":`)) {
 			return // JSON escaping pushed it over the size limit
 		}
 		if got, err := decodeMember(memberName(m.UUID, m.Incarnation), "10.0.0.1:1", again); err != nil || got != m {

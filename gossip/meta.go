@@ -28,12 +28,18 @@ type nodeMeta struct {
 	NodeID string `json:"n"`
 	Raft   string `json:"r"`
 	HTTP   string `json:"h"`
+	Build  string `json:"b,omitempty"`
 }
 
+// encodeMeta omits the build if it does not fit with the addresses, because a node works without it.
 func encodeMeta(m nodeMeta) ([]byte, error) {
 	b, err := json.Marshal(m)
 	if err != nil {
 		return nil, fmt.Errorf("gossip: encode metadata: %w", err)
+	}
+	if len(b)+1 > maxMetaBytes && m.Build != "" {
+		m.Build = ""
+		return encodeMeta(m)
 	}
 	if len(b)+1 > maxMetaBytes {
 		return nil, fmt.Errorf("gossip: metadata has %d bytes; the limit is %d: shorten NodeID, RaftAddr or HTTPAddr",
@@ -71,7 +77,9 @@ func decodeMember(name, gossipAddr string, b []byte) (topology.Member, error) {
 	if err := n.Validate(); err != nil {
 		return topology.Member{}, fmt.Errorf("gossip: metadata: %w", err)
 	}
-	return topology.MemberOf(&n), nil
+	member := topology.MemberOf(&n)
+	member.Build = m.Build
+	return member, nil
 }
 
 // memberName returns the memberlist name of an incarnation. Each restart uses a new name, so it cannot

@@ -29,3 +29,18 @@ func TestMeta_RejectsOversized(t *testing.T) {
 		t.Error("encodeMeta accepted oversized metadata")
 	}
 }
+
+func TestMeta_CarriesTheBuildIfItFits(t *testing.T) {
+	t.Parallel()
+	build := strings.Repeat("x", 128)
+	for hostBytes, want := range map[int]string{10: build, 220: ""} {
+		addr := strings.Repeat("h", hostBytes) + ":1"
+		b, err := encodeMeta(nodeMeta{NodeID: "node-1", Raft: addr, HTTP: addr, Build: build})
+		if err != nil {
+			t.Fatal(err)
+		}
+		if got, err := decodeMember(memberName("u-1", 7), "10.0.0.1:10001", b); err != nil || got.Build != want {
+			t.Errorf("with hosts of %d bytes: got %q, %v; want %q", hostBytes, got.Build, err, want)
+		}
+	}
+}

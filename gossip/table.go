@@ -213,6 +213,11 @@ func (t *table) recordVerified(m topology.Member) bool {
 	}
 	r.refute(m.Incarnation)
 	m.State, m.Evidence, m.LastExited = topology.MemberAlive, topology.EvidenceNone, r.member.LastExited
+	for _, gossiped := range []topology.Member{r.member, r.next} {
+		if gossiped.Incarnation == m.Incarnation {
+			m.Build = gossiped.Build // m comes from a registration, which has none.
+		}
+	}
 	changed := r.member != m
 	r.member, r.next = m, topology.Member{}
 	return changed

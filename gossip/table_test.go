@@ -331,3 +331,19 @@ func TestTable_VerifiedUnknownNode(t *testing.T) {
 		t.Errorf("row in a full table = %s, want alive", table.describe("b"))
 	}
 }
+
+func TestTable_KeepsTheBuildOfAVerifiedProcess(t *testing.T) {
+	t.Parallel()
+	for incarnation, want := range map[uint64]string{1: "current", 2: "next", 3: ""} {
+		table := tableOf()
+		for i, build := range []string{"current", "next"} {
+			m := member("b", uint64(i+1), topology.MemberAlive)
+			m.Build = build
+			table.observe(m)
+		}
+		table.recordVerified(member("b", incarnation, topology.MemberAlive))
+		if got := table.rows["b"].member.Build; got != want {
+			t.Errorf("incarnation %d has the build %q, want %q", incarnation, got, want)
+		}
+	}
+}

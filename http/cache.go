@@ -55,7 +55,7 @@ func (h *Handler) encodeOnce(cache *responseCache, key string, encode func() enc
 }
 
 // maxCachedBodies limits the entries of a responseCache. Each cached endpoint has one entry. /nodes
-// adds another whenever the Raft leader or voters change without a new topology version, and both lists
+// adds another whenever the Raft leader, the voters or the builds change without a new topology version, and both lists
 // do when the quorum is lost.
 const maxCachedBodies = 16
 

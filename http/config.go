@@ -36,6 +36,8 @@ type Node interface {
 	Encoding() string
 	// ID returns the NodeID.
 	ID() string
+	// Builds returns the application build of each process that the node knows through gossip.
+	Builds() map[topology.Incarnation]string
 	// Consensus returns the node's Raft status.
 	Consensus() fsm.RaftStatus
 	// Ready returns the readiness checks. The node is ready if there is at least one and all are OK.
@@ -135,6 +137,8 @@ type Config struct {
 	// ForwardServices names the services that POST /forward connects clients to. Other services need
 	// the permission to operate.
 	ForwardServices []string
+	// Build is the node's option of that name, with its default.
+	Build string
 	// ForwardOnly is the node's option of that name.
 	ForwardOnly bool
 	// Insecure is true if Security.Insecure leaves the cluster port or gossip unprotected. The handler only

@@ -46,6 +46,7 @@ type fakeNode struct {
 	noQuorumCause   string
 	certs           map[string]time.Duration
 	load            *load.Summary
+	builds          map[topology.Incarnation]string
 	callerIsNotNode bool // requests have no node certificate
 	Operator
 	Forwarder
@@ -72,6 +73,8 @@ func (f *fakeNode) Conflicts() []string                    { return nil }
 func (f *fakeNode) CollectStores(chan<- prometheus.Metric) {}
 func (f *fakeNode) IsNodeRequest(*http.Request) bool       { return !f.callerIsNotNode }
 func (f *fakeNode) AcceptStream(c net.Conn)                { _ = c.Close() }
+
+func (f *fakeNode) Builds() map[topology.Incarnation]string { return f.builds }
 
 func (f *fakeNode) History() *events.History { return &f.history }
 

@@ -134,9 +134,9 @@ func (h *Handler) collect(out chan<- prometheus.Metric) {
 }
 
 func (s scrape) collectProcess() {
-	s.send(prometheus.GaugeValue, "build_info", "Always 1; the labels identify the build and the node.", 1,
-		[]string{"version", "go_version", "node"},
-		[]string{s.handler.build.Version, s.handler.build.Go, s.handler.node.ID()})
+	s.send(prometheus.GaugeValue, "build_info", "Always 1; the labels identify the node and what it runs.", 1,
+		[]string{"version", "go_version", "node", "build"},
+		[]string{s.handler.build.Version, s.handler.build.Go, s.handler.node.ID(), s.handler.config.Build})
 	s.gauge("uptime_seconds", "Seconds since this node was created.", s.handler.uptime().Seconds())
 	s.gauge("goroutines", "Number of goroutines in the process.", float64(runtime.NumGoroutine()))
 	for labels, n := range connlimit.Refusals() {

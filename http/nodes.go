@@ -234,8 +234,10 @@ func newNodeRecord(n *topology.Node) httpjson.NodeRecord {
 	}
 }
 
-func describeMember(n *topology.Node, counts httpjson.ReplicaCounts, c fsm.RaftStatus) httpjson.Node {
-	node := httpjson.Node{NodeRecord: newNodeRecord(n), ReplicaCounts: counts, Suffrage: suffrage(c, n.UUID)}
+func describeMember(n *topology.Node, build string, counts httpjson.ReplicaCounts, c fsm.RaftStatus) httpjson.Node {
+	node := httpjson.Node{
+		NodeRecord: newNodeRecord(n), ReplicaCounts: counts, Build: build, Suffrage: suffrage(c, n.UUID),
+	}
 	if n.State != topology.NodeUnknown {
 		node.Leader, node.Marks = n.UUID == c.LeaderUUID, nodeMarks(n, counts)
 	}

@@ -1233,6 +1233,7 @@ components:
           required: [leader]
           properties:
             leader: {type: boolean}
+            build: {type: string, description: "The version of the node's program (Options.Build); absent if the responding node does not know it, as for release 0.1.0"}
             suffrage: {enum: [voter, nonvoter]}
             marks:
               type: array

@@ -51,6 +51,18 @@ func TestPage_NoFailoverNamesTheStart(t *testing.T) {
 	page.await(shows("#tiles", "Last failover none since "))
 }
 
+func TestPage_DrawsBuildsAsText(t *testing.T) {
+	browser := newChromium(t)
+	f := newPlacedCluster(3, 6)
+	f.builds = map[topology.Incarnation]string{
+		f.Topology().Nodes[0].Process(): "<b>v2</b>", f.Topology().Nodes[1].Process(): strings.Repeat("x", 128),
+	}
+	pageURL, _ := serveDashboard(t, newTestHandler(f))
+	page := browser.open(pageURL)
+	page.await(shows("#nodes", "<b>v2</b>"))
+	page.checkFits()
+}
+
 func TestPage_DrawsFailovers(t *testing.T) {
 	browser := newChromium(t)
 	f := newPlacedCluster(5, 20)

@@ -70,7 +70,7 @@ func asKnown(t *topology.Topology, hasQuorum bool) *topology.Topology {
 
 // describeCluster returns the part of the status that needs no other node.
 func (h *Handler) describeCluster(t *topology.Topology) httpjson.Status {
-	consensus, b := h.node.Consensus(), balanceOf(t)
+	consensus, builds, b := h.node.Consensus(), h.node.Builds(), balanceOf(t)
 	status := httpjson.Status{
 		ID: t.ClusterID, Name: t.Config.ClusterName, Version: t.Version,
 		PartitionCount: len(t.Partitions), ReplicationFactor: t.Config.ReplicationFactor,
@@ -80,7 +80,7 @@ func (h *Handler) describeCluster(t *topology.Topology) httpjson.Status {
 		Workloads: describeWorkloads(t, h.node.WorkloadStats()), Hooks: h.node.Hooks(),
 	}
 	for _, n := range t.Nodes {
-		status.Nodes = append(status.Nodes, describeMember(n, b.nodes[n.ID], consensus))
+		status.Nodes = append(status.Nodes, describeMember(n, builds[n.Process()], b.nodes[n.ID], consensus))
 	}
 	return status
 }
@@ -161,12 +161,14 @@ func nodeIDs(t *topology.Topology, uuids []string) []string {
 func (h *Handler) serveNodes(w http.ResponseWriter, r *http.Request) error {
 	return h.serveList(w, r, "nodes", func(t *topology.Topology) int { return len(t.Nodes) },
 		func(t *topology.Topology) (string, func() encodedBody) {
-			c, hasQuorum := h.node.Consensus(), h.hasLease()
-			// The Raft roles are not part of the topology, so they are part of the cache key.
-			return fmt.Sprint(c.LeaderUUID, c.Voters, c.NonVoters, hasQuorum), func() encodedBody {
+			c, hasQuorum, builds := h.node.Consensus(), h.hasLease(), h.node.Builds()
+			// The Raft roles and the builds are not part of the topology, so they are part of the cache key.
+			return fmt.Sprint(c.LeaderUUID, c.Voters, c.NonVoters, hasQuorum, builds), func() encodedBody {
 				t := asKnown(t, hasQuorum)
 				loads := nodeLoads(t)
-				return encodeList(t.Nodes, func(n *topology.Node) any { return describeMember(n, loads[n.ID], c) })
+				return encodeList(t.Nodes, func(n *topology.Node) any {
+					return describeMember(n, builds[n.Process()], loads[n.ID], c)
+				})
 			}
 		})
 }

@@ -46,7 +46,7 @@ var (
 
 	// publicLabels are the labels of metrics that have only such texts.
 	publicLabels = wordSet(`
-		cache cause check cluster_id code file go_version intent kind le may method name node of operation outcome
+		build cache cause check cluster_id code file go_version intent kind le may method name node of operation outcome
 		partition port reason role route severity state suffrage table verdict version who`)
 
 	// publicErrorCodes are the codes with which a node may refuse a request of debug.

@@ -1,10 +1,13 @@
 package main
 
 import (
+	"cmp"
 	"fmt"
 	"io"
+	"slices"
 	"strings"
 
+	"github.com/skshohagmiah/clusterkit/http/httpjson"
 	"github.com/skshohagmiah/clusterkit/internal/version"
 )
 
@@ -29,7 +32,7 @@ func (c *upgradeCmd) Run(e *env) error {
 	return c.runWhenAllowed(e, c.waitFlags, "upgrade", map[string]int{"cluster_version": c.ClusterVersion})
 }
 
-// printVersions prints the cluster version, and one line for each release that the nodes run.
+// printVersions prints the cluster version, and one line for each release and each application build in use.
 func printVersions(out io.Writer, s clusterStatus) {
 	safePrintf(out, "formats     cluster version %d", s.ClusterVersion)
 	if s.HighestClusterVersion > s.ClusterVersion {
@@ -37,21 +40,31 @@ func printVersions(out io.Writer, s clusterStatus) {
 	}
 	safePrintf(out, "\n")
 
-	var releases []string
-	nodesByRelease := make(map[string][]string)
-	for _, n := range s.Nodes {
+	printByNodes(out, "release", s.Nodes, func(n httpjson.Node) string {
 		supported := version.Range{Min: n.MinClusterVersion, Max: n.MaxClusterVersion}
-		release := fmt.Sprintf("%s (supports %v)", n.Release, supported)
-		if nodesByRelease[release] == nil {
-			releases = append(releases, release)
-		}
-		nodesByRelease[release] = append(nodesByRelease[release], n.ID)
+		return fmt.Sprintf("%s (supports %v)", n.Release, supported)
+	})
+	if slices.ContainsFunc(s.Nodes, func(n httpjson.Node) bool { return n.Build != "" }) {
+		printByNodes(out, "build", s.Nodes, func(n httpjson.Node) string { return cmp.Or(n.Build, "unknown") })
 	}
-	for _, release := range releases {
-		where := "every node"
-		if len(releases) > 1 {
-			where = strings.Join(nodesByRelease[release], ", ")
+}
+
+// printByNodes prints one line for each distinct result of describe, with the nodes that have it.
+func printByNodes(out io.Writer, title string, nodes []httpjson.Node, describe func(httpjson.Node) string) {
+	var texts []string
+	nodesByText := make(map[string][]string)
+	for _, n := range nodes {
+		text := describe(n)
+		if nodesByText[text] == nil {
+			texts = append(texts, text)
 		}
-		safePrintf(out, "release     %s on %s\n", release, where)
+		nodesByText[text] = append(nodesByText[text], n.ID)
+	}
+	for _, text := range texts {
+		where := "every node"
+		if len(texts) > 1 {
+			where = strings.Join(nodesByText[text], ", ")
+		}
+		safePrintf(out, "%-12s%s on %s\n", title, text, where)
 	}
 }

@@ -32,6 +32,22 @@ func TestStatus_ShowsProgressOfUpgrade(t *testing.T) {
 	}
 }
 
+func TestStatus_ShowsProgressOfRollout(t *testing.T) {
+	t.Parallel()
+	for builds, want := range map[[3]string]string{
+		{"v1", "v1", "v1"}:      "build       v1 on every node\n",
+		{"v2", "v1", "v2"}:      "build       v2 on a, c\nbuild       v1 on b\n",
+		{`%s\u001b[2J`, "", ""}: "build       %s\\x1b[2J on a\nbuild       unknown on b, c\n",
+	} {
+		nodes := fmt.Sprintf(`"nodes":[{"id":"a","build":"%s"},{"id":"b","build":"%s"},{"id":"c","build":"%s"}]`,
+			builds[0], builds[1], builds[2])
+		_, out, stderr := runCLI(t.Context(), "status", "--addr", startFakeNode(t, map[string]http.HandlerFunc{
+			"/status": respondWithStatus(nodes),
+		}))
+		wantContains(t, "status", out+stderr, want)
+	}
+}
+
 func TestUpgrade_AcceptsOnlySupportedVersion(t *testing.T) {
 	t.Parallel()
 	addr := startNode(t, clusterkit.Options{NodeID: "node-1"}).Snapshot().Node("node-1").IP

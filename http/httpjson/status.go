@@ -50,6 +50,8 @@ type TableStatus struct {
 type Node struct {
 	NodeRecord
 	ReplicaCounts
+	// Build is the node's Options.Build. It is absent while the node that responds does not know it.
+	Build string `json:"build,omitempty"`
 	// Suffrage is "voter" or "nonvoter". It is absent if the node is down and no longer expected.
 	Suffrage string `json:"suffrage,omitempty"`
 	Leader   bool   `json:"leader"`

@@ -597,7 +597,7 @@ function nodeRow(node, counts, bar) {
     statusCell,
     isLeader ? el("td", "", "★ leader") : el("td", "dim", suffrage),
     el("td", "dim", address, " ", el("span", "note", zone, weight)),
-    releaseCell(details),
+    versionsCell(details),
     el("td", "num", isKnown() ? String(counts.primaries) : "?"),
     isKnown() ? replicasCell(counts) : el("td", "num", "?"),
     diskCell(stats.nodes.get(node.id)),
@@ -606,13 +606,15 @@ function nodeRow(node, counts, bar) {
   );
 }
 
-function releaseCell(details) {
-  const cell = el("td", "dim", details?.release || "–");
-  if (!details) return cell;
-  const {min_cluster_version: min, max_cluster_version: max} = details;
+// versionsCell has the application's build above the release of ClusterKit. The builds stand out while they differ.
+function versionsCell(details) {
+  if (!details) return el("td", "dim", "–");
+  const {build, release, min_cluster_version: min, max_cluster_version: max} = details;
   const range = min === max ? `${min}` : `${min}–${max}`;
-  cell.append(` (${range})`);
+  const cell = el("td", "", el("span", "dim", `${release || "–"} (${range})`));
   cell.title = `supports cluster version ${range}`;
+  const isMixed = [...latest.nodes.values()].some(other => other.build !== build);
+  if (build) cell.prepend(el("div", isMixed ? "build" : "build dim", build));
   return cell;
 }
 

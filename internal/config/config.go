@@ -8,6 +8,7 @@ import (
 	"maps"
 	"net"
 	"os"
+	"runtime/debug"
 	"slices"
 	"strconv"
 	"strings"
@@ -17,6 +18,7 @@ import (
 	"github.com/skshohagmiah/clusterkit/internal/auth/credential"
 	"github.com/skshohagmiah/clusterkit/internal/topology"
 	"github.com/skshohagmiah/clusterkit/internal/transport/keyed"
+	"github.com/skshohagmiah/clusterkit/internal/util/textcheck"
 	"github.com/skshohagmiah/clusterkit/raftstore/lease"
 	"github.com/skshohagmiah/clusterkit/ring"
 )
@@ -199,6 +201,11 @@ func (c *Config) setIdentity(reject rejectFunc) {
 			c.NodeName = "Server-" + digits
 		}
 	}
+	if !textcheck.IsPrintable(c.Build, maxBuildBytes) {
+		reject("Build %.80q: use at most %d printable bytes", c.Build, maxBuildBytes)
+	}
+	info, _ := debug.ReadBuildInfo()
+	c.Build = cmp.Or(c.Build, nameBuild(info, fingerprint()))
 	c.Weight = cmp.Or(c.Weight, defaultWeight)
 	if c.ForwardOnly && c.Weight != defaultWeight {
 		reject("ForwardOnly and Weight exclude each other: a node without partitions has no share, so remove one")

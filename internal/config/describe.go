@@ -13,7 +13,7 @@ func (c *Config) Describe() map[string]any {
 		"HTTPBindAddr": c.HTTPBindAddr, "RaftBindAddr": c.RaftBindAddr, "GossipBindAddr": c.GossipBindAddr,
 		"Bootstrap": c.Bootstrap, "InitialMembers": c.InitialMembers, "BootstrapExpect": c.BootstrapExpect,
 		"ForwardOnly": c.ForwardOnly, "NonVoter": c.NonVoter, "Storage": c.Storage.String(),
-		"StoreUsesWrite": c.StoreUsesWrite, "Config": c.Requested,
+		"StoreUsesWrite": c.StoreUsesWrite, "Config": c.Requested, "Build": c.Build,
 		"Hash": c.Hash, "MaxVoters": c.MaxVoters, "BalanceBy": c.BalanceBy,
 		"HealAfter": c.HealAfter.String(), "MinLease": c.MinLease.String(), "RideThrough": c.RideThrough.String(),
 		"Withdraw": c.Withdraw.String(), "ShutdownTimeout": c.ShutdownTimeout.String(),

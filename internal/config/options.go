@@ -20,6 +20,7 @@ type Options struct {
 	NodeID          string
 	HTTPAddr        string
 	NodeName        string
+	Build           string
 	RaftAddr        string
 	GossipAddr      string
 	HTTPBindAddr    string

@@ -56,6 +56,9 @@ type Member struct {
 	GossipAddr string // host:port
 	RaftAddr   string // host:port
 	HTTPAddr   string // host:port
+	// Build is the process's Options.Build, or "" if it is unknown. It is only for display. Gossip carries it, and not
+	// the Raft log, so that it needs no cluster version and already shows during an upgrade from release 0.1.0.
+	Build string
 }
 
 // MemberOf returns the membership entry that describes n while it is alive.
