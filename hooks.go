@@ -12,6 +12,9 @@ import (
 // node, and most applications act only if copyTo is their own node. After a crash, it runs when
 // healing starts: two seconds later if this hook is the only store; see Config.HealAfter.
 //
+// It reports copies, not new owners: a follower that becomes the primary causes no call. To move data in memory with
+// that role, use workload.NewState.
+//
 // The hook may block, or copy in goroutines. On copyTo, the copy lasts until the hook has returned and all goroutines
 // that it has started have ended, and at least 5 s; see Options.MinCopyTime. Start permanent goroutines elsewhere.
 // If you finish the copy before you return, set that option to -1.

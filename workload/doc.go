@@ -1,21 +1,24 @@
-// Package workload runs your code on the node that owns a key. A route serves HTTP requests there, and a job does
-// background work. Suppose that three nodes serve game rooms, and that every node runs this code:
+// Package workload runs your code on the node that owns a key, and keeps your state in that node's memory. Suppose that
+// three nodes serve game rooms, and that every node runs this code:
 //
-//	roomOf := func(r *http.Request) string { return r.PathValue("room") }
-//	mux.Handle("/rooms/{room}/", workload.Route(ck, "rooms", roomOf, handler))
+//	rooms := workload.NewState(ck, "rooms", options)
+//	score := workload.NewFunc(ck, "score", roomOfPoint, addPoint)
+//	leaders := workload.NewQuery(ck, "leaders", findLeaders)
+//	mux.Handle("/rooms/{room}/", workload.Route(ck, "rooms", roomOfRequest, handler))
 //	workload.Singleton(ck, "billing", sendInvoices)
 //
-// All requests for the room "lobby" now meet in one process, whichever node receives them, and sendInvoices runs on
-// one node. If a node stops or fails, others take its work over. [RunOnPrimary] runs a job for each partition instead.
-// [Routes and jobs] teaches all three, and how to protect data from work that overlaps after a network cut.
+// All calls of score and all requests for the room "lobby" now meet in one process, whichever node receives them, and
+// find the room in rooms there. leaders asks every partition, and sendInvoices runs on one node. If a node stops or
+// fails, others take its work over. [RunOnPrimary] runs a job for each partition. [Routes and jobs] teaches all of
+// these, and how to protect data from work that overlaps after a network cut.
 //
-// Declare a route or a job under the same name on every node that can run it, before or after Start. A name has 1 to 64
+// Declare each under the same name on every node that can run it. Only a state must precede Start. A name has 1 to 64
 // characters from A-Z, a-z, 0-9, ".", "_" and "-", and a node may declare 256. Like http.Handle, a declaration panics
 // if its name is invalid or taken, or if an argument is nil. All functions are safe for concurrent use.
 //
 // # Middleware
 //
-// A handler sees the same request on every node: its URL, headers, Host, RemoteAddr, and the path values that
+// The handler of a route sees the same request on every node: its URL, headers, Host, RemoteAddr, and the path values that
 // Request.Pattern names. Its context has the deadline, the OpenTelemetry span context and baggage, and the role from
 // ClusterKit.Authenticate. Request.TLS and all other values cannot travel between nodes, so the route hides them even
 // from a request that it does not forward.

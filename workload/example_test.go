@@ -2,7 +2,9 @@ package workload_test
 
 import (
 	"context"
+	"encoding/gob"
 	"fmt"
+	"io"
 	"log"
 	"log/slog"
 	"net/http"
@@ -34,6 +36,61 @@ func newExampleNode() (*clusterkit.ClusterKit, func()) {
 		}
 		_ = os.RemoveAll(dir)
 	}
+}
+
+func ExampleNewState() {
+	type Sample struct {
+		Series string
+		Value  int64
+	}
+	type Sums map[string]int64
+
+	ck, stop := newExampleNode()
+	defer stop()
+	sums := workload.NewState(ck, "sums", workload.StateOptions[Sums]{
+		New:  func() Sums { return Sums{} },
+		Save: func(s Sums, w io.Writer) error { return gob.NewEncoder(w).Encode(s) },
+		Load: func(r io.Reader) (s Sums, err error) {
+			err = gob.NewDecoder(r).Decode(&s)
+			return s, err
+		},
+	})
+	add := workload.NewFunc(ck, "add", func(s Sample) string { return s.Series },
+		func(ctx context.Context, _ clusterkit.FencingToken, s Sample) (sum int64, err error) {
+			err = sums.Update(ctx, func(all Sums) error {
+				all[s.Series] += s.Value
+				sum = all[s.Series]
+				return nil
+			})
+			return sum, err
+		})
+	countSeries := workload.NewQuery(ck, "count",
+		func(ctx context.Context, _ clusterkit.FencingToken, _ struct{}) (count int, err error) {
+			err = sums.View(ctx, func(all Sums) error {
+				count = len(all)
+				return nil
+			})
+			return count, err
+		})
+	if err := ck.Start(); err != nil {
+		log.Fatal(err)
+	}
+
+	ctx := context.Background()
+	for _, result := range add.CallMany(ctx, []Sample{{"cpu", 2}, {"disk", 7}, {"cpu", 3}}) {
+		fmt.Println(result.Value, result.Err)
+	}
+	counts, err := countSeries.AskAll(ctx, struct{}{})
+	total := 0
+	for _, count := range counts {
+		total += count
+	}
+	fmt.Println(total, "series in", len(counts), "partitions", err)
+	// Output:
+	// 2 <nil>
+	// 7 <nil>
+	// 5 <nil>
+	// 2 series in 16 partitions <nil>
 }
 
 func ExampleRoute() {

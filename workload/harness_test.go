@@ -55,7 +55,10 @@ func newMeter(node *clusterkit.ClusterKit, change func(*workload.StateOptions[su
 			m.saves.Add(1)
 			return gob.NewEncoder(w).Encode(s)
 		},
-		Load: func(r io.Reader) (s sums, err error) { return s, gob.NewDecoder(r).Decode(&s) },
+		Load: func(r io.Reader) (s sums, err error) {
+			err = gob.NewDecoder(r).Decode(&s)
+			return s, err
+		},
 		Split: func(s sums, moves func(string) bool) sums {
 			moved := maps.Clone(s)
 			maps.DeleteFunc(s, func(key string, _ int64) bool { return moves(key) })

@@ -2,8 +2,15 @@
 // rolling restart loses no point. A crash loses those that are not saved yet, and so can stopping most nodes. If you
 // cannot accept that, or do not need the speed of memory, use replica.Method as in examples/chat.
 //
-// It shows when state behind a workload.Route is safe to save: a reply may precede its save only while the
-// partition's RunOnPrimary job runs. To run it:
+// Unlike a workload.State, the table outlasts a stop of all nodes. A table needs a quorum, so before such a stop, end
+// the requests and wait for one more save.
+//
+// A planned move first cancels the RunOnPrimary job, which saves every room, and then waits for the remaining requests.
+// Nothing would save their changes, so a handler must save before it replies whenever the job is not running. It also
+// checks the epoch, because a key can return: if a room moves to another node and back, what this one remembers is out
+// of date. Each save compares the stored epoch, so that a node that was cut off cannot overwrite its successor's work.
+//
+// To run it:
 //
 //	go build
 //	NODE_ID=node-1 DATA_DIR=data/1 HTTP_ADDR=127.0.0.1:8080 ./scores &

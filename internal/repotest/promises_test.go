@@ -59,7 +59,13 @@ var guarantees = map[string][]string{
 	},
 	"A route runs its handler at most once": {
 		"TestRoute_NeverRepeatsASentRequest", "TestRideThrough_RespondsOnlyWithALease",
-		"TestRoute_NextOwnerWaitsForACanceledHandler",
+		"TestRoute_NextOwnerWaitsForACanceledHandler", "TestFunc_AnItemRunsAtMostOnceInACrash",
+	},
+	"A state loses nothing in a planned move": {
+		"TestState_PlannedChangesLoseNothingAndFailNoCall", "TestState_ACrashLosesAtMostOneInterval",
+	},
+	"A query covers each key once": {
+		"TestQuery_OutlastsASplitAndCoversEachKeyOnce", "TestQuery_APartialAnswerNamesTheMissingPartitions",
 	},
 	"An interrupted response never looks complete": {
 		"TestResponse_PartNeverLooksComplete", "TestHTTP10_OnlyABrokenResponseEndsWithAReset",

@@ -3,7 +3,8 @@ package snippets
 
 import (
 	"context"
-	"errors"
+	"encoding/gob"
+	"io"
 	"net/http"
 	"time"
 
@@ -13,20 +14,16 @@ import (
 
 var (
 	ck              *clusterkit.ClusterKit
-	token           clusterkit.FencingToken
+	samples         []Sample
 	mux             *http.ServeMux
 	handler         http.Handler
 	loadSession     func(http.Handler) http.Handler
-	roomOf          func(*http.Request) string
 	sendDueInvoices func(ctx context.Context, epoch uint64) error
 )
 
-var errTakenOver error
+type Sums map[string]int64
 
-var room struct {
-	Epoch     uint64
-	Points    int
-	load      func(ctx context.Context, epoch uint64) error
-	save      func(context.Context) error
-	saveLater func(clusterkit.FencingToken) bool
+type Sample struct {
+	Series string
+	Value  int64
 }
