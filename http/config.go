@@ -28,7 +28,7 @@ type Node interface {
 	Subscribe() (<-chan struct{}, func())
 	// History returns the recent topologies that the node retains.
 	History() *events.History
-	// Failovers returns the recent failovers that the node has witnessed.
+	// Failovers returns the recent failovers that the node has witnessed or inherited.
 	Failovers() *failover.Recorder
 	// GetPartition returns the partition of a key. It fails if the node has no topology yet.
 	GetPartition(key string) (*topology.Partition, error)

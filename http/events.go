@@ -214,10 +214,11 @@ func (s *eventStream) sendFailovers(t *topology.Topology) error {
 }
 
 // readFailovers adds the recorder's changes to unsentFailovers. A new stage of a failover replaces its unsent stage.
+// An inherited failover is no news.
 func (s *eventStream) readFailovers() {
 	changed, revision := s.handler.node.Failovers().ChangedSince(s.failoverRevision)
 	s.failoverRevision = revision
-	for _, f := range changed {
+	for _, f := range slices.DeleteFunc(changed, func(f failover.Failover) bool { return f.IsInherited }) {
 		hasSameID := func(unsent failover.Failover) bool { return unsent.ID == f.ID }
 		if i := slices.IndexFunc(s.unsentFailovers, hasSameID); i >= 0 {
 			s.unsentFailovers[i] = f

@@ -16,11 +16,11 @@ import (
 // maxFailoverPartitions limits the partitions that GET /failovers lists for one failover.
 const maxFailoverPartitions = 1024
 
-// serveFailovers serves GET /failovers: the failovers that this node has witnessed, newest first.
+// serveFailovers serves GET /failovers: the failovers that this node has witnessed or inherited, newest first.
 func (h *Handler) serveFailovers(w http.ResponseWriter, r *http.Request) error {
 	failovers, _ := h.node.Failovers().ChangedSince(0)
 	list := httpjson.FailoverList{Node: h.node.ID(), Since: h.config.Started, Failovers: []httpjson.Failover{}}
-	if len(failovers) == failover.MaxFailovers {
+	if len(failovers) == failover.MaxFailovers || len(failovers) > 0 && failovers[0].At.Before(list.Since) {
 		list.Since = failovers[0].At
 	}
 	from, to, err := parsePage(r, len(failovers))

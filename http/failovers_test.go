@@ -170,6 +170,25 @@ func (c *eventClient) nextFailover() string {
 	}
 }
 
+func TestFailovers_InheritedOnesAreListedButNoEvents(t *testing.T) {
+	t.Parallel()
+	bubble.Test(t, func(t *testing.T) {
+		f := newPlacedCluster(5, 5)
+		h := newTestHandler(f)
+		stream := openEvents(t, servePipes(t, h), "/events")
+		stream.nextTopology()
+		old := failover.Failover{Node: "node-3", Version: 1, At: time.Unix(1, 0), Timing: crashTiming}
+		f.failovers.Inherit([]failover.Failover{old}, 1)
+		if list := listFailovers(t, h, ""); len(list.Failovers) != 1 || !list.Since.Equal(old.At) {
+			t.Errorf("got %+v, want one failover since %v", list, old.At)
+		}
+		f.failNode("node-2", topology.DownCrash, crashTiming)
+		if got := stream.nextFailover(); !strings.HasPrefix(got, "node-2") {
+			t.Errorf("the stream reports %q, want only the new failover", got)
+		}
+	})
+}
+
 func TestEvents_ReportFailovers(t *testing.T) {
 	t.Parallel()
 	bubble.Test(t, func(t *testing.T) {

@@ -972,8 +972,8 @@ paths:
         "503": {$ref: "#/components/responses/Error"}
   /failovers:
     get:
-      summary: The failovers that this node has witnessed, with their durations, newest first
-      description: A failover is a loss of quorum, or the loss of a node that is a primary or that writes need. The node keeps the last 64, and none from before its last start.
+      summary: The recent failovers, with their durations, newest first
+      description: A failover is a loss of quorum, or the loss of a node that is a primary or that writes need. The node keeps the last 64. After a start, it gets the earlier ones from other nodes once their partitions are served, so only a restart of all nodes at once erases them. Those may list only some of their partitions.
       parameters: [{$ref: "#/components/parameters/offset"}, {$ref: "#/components/parameters/limit"}]
       responses:
         "200":

@@ -484,7 +484,7 @@ function failoverTile() {
   const title = "Last failover";
   const [last] = failovers.list;
   if (!failovers.since) return tile({title, value: "–", note: ""});
-  // A node's list starts with its process, so the node cannot rule out an earlier failover.
+  // A restart of all nodes at once empties the list, so the node cannot rule out an earlier failover.
   if (!last) return tile({title, value: "none", note: `since ${formatTime(failovers.since)}`});
   const note = `${formatTime(last.at)}, ${last.node ? `${last.node}: ` : ""}${last.cause.replace("_", " ")}`;
   if (last.refusing_count || last === awaitedQuorum()) {

@@ -133,7 +133,7 @@ func (n *Node) isRecovering() bool {
 // Health returns the cluster's health as this node sees it.
 func (n *Node) Health() public.Health { return health.Of(n.Topology(), n.Observations()) }
 
-// Failovers returns the failovers that this process has witnessed.
+// Failovers returns the failovers that this process has witnessed or inherited.
 func (n *Node) Failovers() *failover.Recorder { return n.failovers }
 
 // History returns the recently published topologies.

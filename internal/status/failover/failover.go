@@ -7,7 +7,7 @@
 // refuses writes, so its failover lasts until a copy has finished.
 //
 // Another node witnesses that failover if it is active both before and after the commit. A node that replays its log
-// after a restart is not active, so it does not report old failovers again.
+// after a restart is not active, so it does not record old failovers again. It inherits them. See history.go.
 //
 // A loss of quorum has no commit. Each node notices it when its own lease is not renewed, and records it as a
 // [Failover] of its own. See quorum.go.
@@ -119,37 +119,41 @@ func (t Timing) isAccurate() bool { return !t.IsLate && t.Origin != OriginCommit
 // Partition is a partition that a failed node has interrupted.
 type Partition struct {
 	// Index is the index of the partition.
-	Index int
+	Index int `json:"index"`
 	// OldPrimary is the ID of its primary before the commit. NewPrimary is the ID of the first one after it, and is
 	// empty while the partition is offline. They are equal if the partition has lost only a follower.
-	OldPrimary, NewPrimary string
+	OldPrimary string `json:"old_primary"`
+	NewPrimary string `json:"new_primary"`
 }
 
 // Failover is what a witness knows about one outage. It is a snapshot, and the caller must not modify its slice.
+// The JSON form is part of the cluster protocol.
 type Failover struct {
 	ID
 	Timing
-	Cause Cause
+	Cause Cause `json:"cause"`
 	// At is when this node applied the commit. In a loss of quorum, it is when the node's lease expired.
-	At time.Time
+	At time.Time `json:"at"`
 	// AwaitsQuorum is true until a loss of quorum has ended. Timing.Committed is not valid before that.
-	AwaitsQuorum bool
+	AwaitsQuorum bool `json:"-"`
 	// PartitionCount is the number of partitions that the failover waits for. A failed node interrupts those whose
 	// primary it was, and those that refuse writes without its replica. A loss of quorum interrupts all that
 	// accepted writes before.
-	PartitionCount int
+	PartitionCount int `json:"partition_count"`
 	// Partitions lists them for a failed node, in index order. It is empty for a loss of quorum.
-	Partitions []Partition
+	Partitions []Partition `json:"partitions"`
 	// Refusal counts those that refuse writes now. It is zero once the failover is served.
-	Refusal topology.WriteRefusal
-	// Elapsed is the time from the origin until the snapshot. It is valid only until the failover is served.
-	Elapsed time.Duration
+	Refusal topology.WriteRefusal `json:"-"`
+	// Elapsed is the time from the origin until the snapshot.
+	Elapsed time.Duration `json:"elapsed"`
 	// Replicated lasts until each partition with a replica on the failed node had as many in-sync replicas as before.
 	// It counts from Origin, is at least Served, and is valid only if IsReplicated. A loss of quorum has no such stage.
-	Replicated   time.Duration
-	IsReplicated bool
+	Replicated   time.Duration `json:"replicated"`
+	IsReplicated bool          `json:"is_replicated"`
+	// IsInherited is true if this process has the failover from another node's History.
+	IsInherited bool `json:"-"`
 	// Revision is the Recorder's revision at the last change of this failover.
-	Revision uint64
+	Revision uint64 `json:"-"`
 }
 
 // RefusalAmong counts the partitions with the given indexes that refuse writes in t. A split keeps all indexes valid.

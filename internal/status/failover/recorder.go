@@ -1,6 +1,7 @@
 package failover
 
 import (
+	"cmp"
 	"maps"
 	"slices"
 	"sync"
@@ -132,12 +133,13 @@ func (r *Recorder) applyNode(before, after *topology.Topology, n *topology.Node,
 	}
 }
 
-// add appends a record, and drops the oldest one if there are too many.
+// add inserts a record in the order of the log, and drops the oldest one if there are too many.
 func (r *Recorder) add(rec *record) {
-	if len(r.records) == MaxFailovers {
-		r.records = slices.Delete(r.records, 0, 1)
-	}
 	r.records = append(r.records, rec)
+	slices.SortStableFunc(r.records, func(a, b *record) int {
+		return cmp.Or(cmp.Compare(a.Version, b.Version), cmp.Compare(b.Node, a.Node)) // A loss of quorum comes last.
+	})
+	r.records = slices.Delete(r.records, 0, max(0, len(r.records)-MaxFailovers))
 	r.markChanged(rec)
 }
 
@@ -218,9 +220,7 @@ func (r *Recorder) find(id ID) *record {
 // snapshot returns the Failover of rec as of now.
 func (r *Recorder) snapshot(rec *record) Failover {
 	f := rec.Failover
-	if !f.IsServed {
-		f.Elapsed = rec.sinceOrigin(r.bestTiming(rec), time.Now())
-	}
+	f.Elapsed = rec.sinceOrigin(r.bestTiming(rec), time.Now())
 	return f
 }
 

@@ -278,7 +278,7 @@ func TestFailovers_EndWithFullReplication(t *testing.T) {
 			}
 		}
 
-		// A graceful stop is no failover, and the restarted node does not report the one in its log.
+		// A graceful stop is no failover, and the restarted node has the one in its log only once.
 		c.await("balance", func() bool {
 			return healthy(restarted.Topology(), 3) && primariesBalanced(restarted.Topology())
 		})
@@ -286,7 +286,7 @@ func TestFailovers_EndWithFullReplication(t *testing.T) {
 			t.Fatal(err)
 		}
 		c.await("the stop", func() bool { return !restarted.Topology().Active(c.nodes[0].ID()) })
-		if got := c.list(restarted); len(got) != 0 {
+		if got := c.list(restarted); len(got) != 1 || got[0].Node != victim.ID() {
 			t.Errorf("the restarted node reports %+v", got)
 		}
 	})

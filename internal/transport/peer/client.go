@@ -60,6 +60,11 @@ func (c *Client) FailoverTiming(ctx context.Context, addr string, id failover.ID
 	return c.fetch[failover.Timing](ctx, addr, methodFailover, id)
 }
 
+// FailoverHistory returns the failovers that the node at addr knows. See Handler.FailoverHistory.
+func (c *Client) FailoverHistory(ctx context.Context, addr string) ([]failover.Failover, error) {
+	return c.fetch[[]failover.Failover](ctx, addr, methodHistory, nil)
+}
+
 // TakeLoad returns the load that the node at addr has counted since the previous call by any node.
 func (c *Client) TakeLoad(ctx context.Context, addr string) (load.Sample, error) {
 	return c.fetch[load.Sample](ctx, addr, methodLoad, nil)

@@ -66,6 +66,13 @@ func TestCalls_MatchTheGoldenFiles(t *testing.T) {
 	golden.JSON(t, "testdata/v18-timing.json", failover.Timing{
 		MeasuredBy: "node-1", Origin: failover.OriginLastContact, Detected: 1, Committed: 2, Served: 3, IsServed: true,
 	})
+	golden.Constants(t, "testdata/v18-history.golden", "server.go", "method")
+	golden.JSON(t, "testdata/v18-history.json", []failover.Failover{{
+		Node: "node-3", Version: 9, Cause: "crash", At: time.Unix(1e9, 0).UTC(), PartitionCount: 1,
+		MeasuredBy: "node-1", Origin: failover.OriginLastContact, Detected: 1, Committed: 2, Served: 3, IsServed: true,
+		Partitions: []failover.Partition{{Index: 5, OldPrimary: "node-3", NewPrimary: "node-1"}},
+		Elapsed:    5, Replicated: 4, IsReplicated: true,
+	}})
 	golden.JSON(t, "testdata/v18-load.json", load.Sample{
 		Period: time.Second, PartitionCount: 16, Costs: map[int]float64{3: 40}, Latency: time.Millisecond,
 		Active: time.Millisecond,

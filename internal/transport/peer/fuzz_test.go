@@ -201,6 +201,8 @@ func FuzzDecodeError(f *testing.F) {
 
 func (*recordingHandler) WaitServing(context.Context, ServingRequest) error { return nil }
 
+func (*recordingHandler) FailoverHistory() []failover.Failover { return nil }
+
 func (*recordingHandler) FailoverTiming(context.Context, failover.ID) (failover.Timing, error) {
 	return failover.Timing{}, nil
 }

@@ -54,6 +54,8 @@ func (h *fakeHandler) WaitVersion(ctx context.Context, _ uint64) error {
 func (h *fakeHandler) WaitServing(ctx context.Context, request peer.ServingRequest) error {
 	return h.WaitVersion(ctx, request.Version)
 }
+func (h *fakeHandler) FailoverHistory() []failover.Failover { return nil }
+
 func (h *fakeHandler) FailoverTiming(context.Context, failover.ID) (failover.Timing, error) {
 	return failover.Timing{}, topology.ErrNotFound
 }

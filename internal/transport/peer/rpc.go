@@ -91,6 +91,8 @@ type Handler interface {
 	// FailoverTiming returns the durations of a failover that this node knows so far. It returns
 	// topology.ErrNotFound if the node has no record of the failover.
 	FailoverTiming(ctx context.Context, id failover.ID) (failover.Timing, error)
+	// FailoverHistory returns the result of failover.Recorder.History.
+	FailoverHistory() []failover.Failover
 	// TakeLoad returns the load that this node has counted since the previous call.
 	TakeLoad() load.Sample
 	// LoadSummary describes the load of the cluster. It returns topology.ErrUnavailable unless this node is the leader

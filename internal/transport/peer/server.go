@@ -21,6 +21,9 @@ import (
 // idleConnTimeout, so that the server does not close a connection that the caller is about to use.
 var callerTimeout = netutil.TimeoutForSize(10*time.Second+idleConnTimeout, callLimits.ReceiveBytes)
 
+// methodHistory is unknown to release 0.1.0, which responds with topology.ErrInvalid.
+const methodHistory = "history"
+
 // Server serves RPCs on the cluster port.
 type Server struct {
 	port    *Port
@@ -124,6 +127,8 @@ func (s *Server) dispatch(ctx context.Context, r callRequest) (any, error) {
 		return withArgument(r, func(serving ServingRequest) (any, error) { return nil, h.WaitServing(ctx, serving) })
 	case methodFailover:
 		return withArgument(r, func(id failover.ID) (any, error) { return h.FailoverTiming(ctx, id) })
+	case methodHistory:
+		return h.FailoverHistory(), nil
 	case methodIdentity:
 		return withArgument(r, s.identity)
 	case methodCompare:
