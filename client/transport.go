@@ -9,7 +9,7 @@ import (
 	"time"
 
 	"github.com/skshohagmiah/clusterkit/internal/outcome"
-	"github.com/skshohagmiah/clusterkit/internal/transport/keyed"
+	"github.com/skshohagmiah/clusterkit/internal/transport/peek"
 	"github.com/skshohagmiah/clusterkit/internal/util/wakeup"
 	"github.com/skshohagmiah/clusterkit/ring"
 )
@@ -57,7 +57,7 @@ type transport struct {
 func (t *transport) RoundTrip(original *http.Request) (*http.Response, error) {
 	request := original.Clone(original.Context())
 	request.Body = cmp.Or(request.Body, noBody) // As in a server, keyOf may read the body of any request.
-	key, request, err := keyed.FindKey(request, t.keyOf)
+	key, request, err := peek.FindKey(request, t.keyOf)
 	if err != nil {
 		_ = request.Body.Close()
 		return nil, outcome.Wrap(ErrUnavailable, err)

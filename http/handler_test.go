@@ -30,8 +30,6 @@ import (
 
 // fakeNode implements Node, with a topology that the test changes through commit.
 type fakeNode struct {
-	workloads []WorkloadStats
-
 	mu              sync.Mutex
 	topo            *topology.Topology
 	index           uint64
@@ -122,7 +120,7 @@ func (f *fakeNode) GossipAddr() string         { return "" }
 func (f *fakeNode) Ballot() *membership.Ballot { return nil }
 func (f *fakeNode) ClusterID() string          { return "" }
 
-func (f *fakeNode) WorkloadStats() []WorkloadStats { return f.workloads }
+func (f *fakeNode) WorkloadStats() []WorkloadStats { return nil }
 func (f *fakeNode) DroppedLogRecords() uint64      { return 0 }
 
 func (f *fakeNode) Consensus() fsm.RaftStatus {

@@ -114,7 +114,6 @@ func (h *Handler) collect(out chan<- prometheus.Metric) {
 	seen, t := h.node.Observations(), h.node.Topology() // In this order, a quorum means that t has caught up.
 	s.collectProcess()
 	s.collectHooks(h.node.Hooks())
-	s.collectWorkloads(h.node.WorkloadStats())
 	consensus := h.node.Consensus()
 	s.collectConsensus(consensus)
 	if t.Bootstrapped() {

@@ -78,7 +78,6 @@ func TestMetrics_CoverMonitoringRules(t *testing.T) {
 	t.Parallel()
 	f := newNodeWithHotKey("key")
 	f.certs = map[string]time.Duration{"node.pem": time.Hour}
-	f.workloads = []WorkloadStats{{Requests: map[string]uint64{"local": 1}}}
 	f.commit(fsm.ReportImpairment{Node: "node-2", Incarnation: 1, Impairment: topology.ImpairmentDiskFull})
 	h := newTestHandler(f)
 	get(h, "/cluster")
@@ -89,7 +88,7 @@ func TestMetrics_CoverMonitoringRules(t *testing.T) {
 	if err != nil || len(files) < 4 {
 		t.Fatalf("got files %v, error %v; want at least 4 files", files, err)
 	}
-	elsewhere := regexp.MustCompile(`^clusterkit_(table|replica|machine|store)_`)
+	elsewhere := regexp.MustCompile(`^clusterkit_(table|replica|machine|store|route)_`)
 	for _, file := range files {
 		b, err := os.ReadFile(file)
 		if err != nil {
@@ -97,7 +96,7 @@ func TestMetrics_CoverMonitoringRules(t *testing.T) {
 		}
 		for _, metric := range name.FindAllString(string(b), -1) {
 			if elsewhere.MatchString(metric) {
-				continue // Packages replica, statemachine and store export these, and have the same test.
+				continue // Packages replica, statemachine, store and workload export these, and have the same test.
 			}
 			if !strings.Contains(metric, ":") && !strings.Contains(exported, "\n"+metric) {
 				t.Errorf("%s uses %s, which /metrics does not export", file, metric)

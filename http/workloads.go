@@ -5,8 +5,6 @@ import (
 	"maps"
 	"slices"
 
-	"github.com/prometheus/client_golang/prometheus"
-
 	"github.com/skshohagmiah/clusterkit/http/httpjson"
 	"github.com/skshohagmiah/clusterkit/internal/topology"
 )
@@ -20,26 +18,6 @@ type WorkloadStats struct {
 	Running int
 	// Failures counts the calls of a job that have failed or panicked.
 	Failures uint64
-}
-
-func (s scrape) collectWorkloads(all []WorkloadStats) {
-	for _, stats := range all {
-		for outcome, count := range stats.Requests {
-			s.send(prometheus.CounterValue, "route_requests_total", "Routed requests and items of functions, by what "+
-				"this node did: local, failed (a function's error), forwarded, invalid (a bad key or body), "+
-				"unavailable (status 503) or unknown (502).",
-				float64(count), []string{"route", "outcome"}, []string{stats.Workload.Name, outcome})
-		}
-		if stats.Workload.Kind == topology.WorkloadRoute {
-			continue
-		}
-		names := []string{"kind", "name"}
-		values := []string{string(stats.Workload.Kind), stats.Workload.Name}
-		s.send(prometheus.GaugeValue, "jobs_running", "Calls of a job or singleton that are running on this node.",
-			float64(stats.Running), names, values)
-		s.send(prometheus.CounterValue, "job_failures_total", "Calls of a job or singleton that failed or panicked.",
-			float64(stats.Failures), names, values)
-	}
 }
 
 // describeWorkloads returns the workloads of the nodes that are not known to be down, sorted by kind and name.

@@ -5,6 +5,8 @@ import (
 	"errors"
 	"fmt"
 	"maps"
+	"os"
+	"regexp"
 	"slices"
 	"strings"
 	"sync"
@@ -331,6 +333,13 @@ func TestFunc_CountsAsLoadAndInTheMetrics(t *testing.T) {
 		} {
 			if !strings.Contains(metrics, line+"\n") {
 				t.Errorf("the metrics lack %s", line)
+			}
+		}
+		rules, err := os.ReadFile("../deploy/monitoring/alerts.yml")
+		must(t, err)
+		for _, name := range regexp.MustCompile(`clusterkit_route_\w+`).FindAllString(string(rules), -1) {
+			if !strings.Contains(metrics, name+"{") {
+				t.Errorf("an alert uses %s, which does not exist", name)
 			}
 		}
 		synctest.Wait() // A local call takes no virtual time, so the node's monitor takes no sample in between.

@@ -64,6 +64,7 @@ func newSet(node attach.Node, host attach.WorkloadHost) *set {
 	holds := hold.NewSet(host.NodeID, host.Ownership, host.Logger)
 	s := &set{Handover: holds, node: node, host: host, holds: holds, inTransit: semaphore.NewWeighted(state.MaxBytesInTransit)}
 	s.router = route.NewRouter(route.Config{WorkloadHost: host, Holds: holds, Forwards: &s.forwards})
+	node.AddMetrics(s.collect)
 	return s
 }
 

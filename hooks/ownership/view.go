@@ -187,15 +187,6 @@ func (v *view) allowsWork() bool {
 	return v.leases.AllowsWork(v.registration)
 }
 
-// mayBegin reports whether a workload may begin in a partition of which this node is the primary. New work needs the
-// lease itself. It may also have to wait for a former primary; see topology.Straggler.
-func (v *view) mayBegin(w topology.Workload, partition int) bool {
-	if v.topology.WorkWaitsFor(w.Kind, partition) != "" {
-		return false
-	}
-	return v.hasLease() && v.allowsWork()
-}
-
 // notPrimaryError returns an error that redirects the caller to the partition's current or next
 // primary. Its Primary field is nil if no such node is known, or if it would name this node.
 func (v *view) notPrimaryError(partition int) *topology.NotPrimaryError {

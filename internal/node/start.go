@@ -111,9 +111,7 @@ func (n *Node) openDataDir() error {
 		return err
 	}
 	n.Ownership.SetStoreGeneration(n.identity.StoreGeneration())
-	if err := n.Stores.chooseStorage(n.Splitter.DataHooks()); err != nil {
-		return err
-	}
+	n.Stores.chooseStorage(n.Splitter.DataHooks())
 	// A store may free its reserve of disk space when it opens. Some file systems need that to overwrite a file.
 	if err := n.Stores.open(n.startTask); err != nil {
 		return err

@@ -122,26 +122,24 @@ var errStoreWithoutStorage = fmt.Errorf("%w: Options.Storage is StorageNone, but
 var errHookAfterStates = fmt.Errorf("%w: the node has started with only states in memory, and the program adds a "+
 	"store: register its hooks before Start, or set Options.Storage to StorageVolatile", topology.ErrInvalid)
 
-// chooseStorage makes the node volatile if states are its only stores, and checks Options.Storage otherwise.
+// chooseStorage makes the node volatile if states are its only stores. It precedes open.
 // dataHooks counts the calls of OnTransition and OnPartitionChange.
-func (s *Stores) chooseStorage(dataHooks int) error {
+func (s *Stores) chooseStorage(dataHooks int) {
 	states := topology.CountFunc(s.registered(), func(store localStore) bool { return store.isState })
 	hasOnlyStates := states == dataHooks && s.declaredHooks() == topology.HookTransition && s.attachedTables() == nil
 	if hasOnlyStates && s.config.Storage != topology.StorageVolatile {
 		s.config.Storage = topology.StorageVolatile
 		s.lateHookErr.Store(&errHookAfterStates)
-	}
-	if s.config.Storage == topology.StorageNone {
+	} else if s.config.Storage == topology.StorageNone {
 		s.lateHookErr.Store(&errStoreWithoutStorage)
-		if s.declaredHooks() != 0 || s.attachedTables() != nil {
-			return errStoreWithoutStorage
-		}
 	}
-	return nil
 }
 
 // open opens and starts the registered stores. The caller must have locked DataDir.
 func (s *Stores) open(startTask func(name string, f func(context.Context) error)) error {
+	if s.config.Storage == topology.StorageNone && (s.declaredHooks() != 0 || s.attachedTables() != nil) {
+		return errStoreWithoutStorage
+	}
 	if s.attachedTables() != nil && s.positions.Callback.Load() != nil {
 		return errPositionWithTables
 	}

@@ -116,7 +116,7 @@ var layers = []layer{
 		"transport/streams",
 		"auth/...",
 		"transport/connlimit  transport/dial  transport/rawconn",
-		"transport/netutil  transport/keyed  util/fstree",
+		"transport/netutil  transport/keyed  transport/peek  util/fstree",
 		"util/fsutil",
 		"util/guard  util/interrupt  util/resources  util/switches  util/wakeup",
 	}},

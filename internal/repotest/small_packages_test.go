@@ -29,6 +29,7 @@ var smallPackages = map[string]string{
 	"internal/outcome":         "package client needs it, and links no other pure package that is not public",
 	"internal/storebackup":     "package store and the CLI share it, and store must not export it",
 	"internal/transport/keyed": "package client and routes share it, and neither may link the other",
+	"internal/transport/peek":  "package client and routes share it, and the core must not link it",
 	"internal/util/fstree":     "tables and disaster recovery share it, and the core must not link it",
 	"ring/hashring":            "it wraps a module that the users of package ring must not link",
 

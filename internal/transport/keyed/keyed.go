@@ -1,5 +1,5 @@
-// Package keyed has what a client's transport and a node's routes must agree on: how they find the key of a request,
-// and how a node proves that a request has not run.
+// Package keyed has what a client's transport and a node's routes must agree on: how a node proves that a request has
+// not run.
 //
 // Status 503 is no such proof. A handler may charge a card, call another route, and relay the 503 of that call. The
 // client therefore gives each attempt an ID, and a node repeats that ID when it refuses the attempt. The node hides
@@ -7,10 +7,7 @@
 package keyed
 
 import (
-	"bytes"
 	"context"
-	"errors"
-	"io"
 	"maps"
 	"net/http"
 	"sync/atomic"
@@ -23,41 +20,7 @@ const (
 	AttemptHeader = "Clusterkit-Attempt"
 	// RefusedHeader has that ID in a response, if the node has refused the attempt before its handler.
 	RefusedHeader = "Clusterkit-Refused"
-
-	// maxPeekBytes limits how much of a body the key function may read.
-	maxPeekBytes = 1 << 20
 )
-
-// ErrKeyOutOfReach means that a request may have a key, but that the key function could not read enough of its body.
-var ErrKeyOutOfReach = errors.New("the key function may read only 1 MiB of the body: " +
-	"send a smaller body, or put the key in a header or the URL")
-
-// FindKey calls keyOf. The returned request has the whole body, even if the function has read from it.
-// The error is ErrKeyOutOfReach if keyOf has tried to read too much, and has then returned "".
-func FindKey(r *http.Request, keyOf func(*http.Request) string) (string, *http.Request, error) {
-	if r.Body == nil || r.Body == http.NoBody {
-		return keyOf(r), r, nil
-	}
-	var peeked bytes.Buffer
-	probe := *r
-	probe.Body = http.MaxBytesReader(nil, io.NopCloser(io.TeeReader(r.Body, &peeked)), maxPeekBytes)
-	key := keyOf(&probe)
-	if probe.MultipartForm != nil {
-		_ = probe.MultipartForm.RemoveAll() // The request does not depend on these temporary files.
-	}
-	if peeked.Len() == 0 {
-		return key, r, nil
-	}
-	restored := *r
-	restored.Body = struct {
-		io.Reader
-		io.Closer
-	}{io.MultiReader(&peeked, r.Body), r.Body}
-	if key == "" && peeked.Len() > maxPeekBytes {
-		return "", &restored, ErrKeyOutOfReach
-	}
-	return key, &restored, nil
-}
 
 // attemptKey is the context key of an *atomic.Value, which holds the ID of an attempt until ClaimAttempt takes it.
 type attemptKey struct{}

@@ -152,7 +152,7 @@ func (d *delivery) divide(b batch) batch {
 	}
 	batches := o.divide(b.items)
 	for i := range batches {
-		// The end of a handover is progress, after which the wait begins anew.
+		// The end of a handover is progress, after which the wait begins again.
 		if !errors.Is(b.reason, errMoving) || errors.Is(batches[i].reason, errMoving) {
 			batches[i].waitingSince, batches[i].attempts = b.waitingSince, b.attempts
 		}

@@ -34,7 +34,7 @@ var ErrHeldBack = errors.New("the owner of the key is handing it over")
 
 // Hold is one run of a workload on the owner of a partition. Its methods are safe for concurrent use.
 type Hold struct {
-	ownership.Claim
+	Claim
 
 	workload topology.Workload
 	began    time.Time
@@ -44,7 +44,6 @@ type Hold struct {
 	// hasChanged and hasMissedSplit record what the work has done with states; see Scope.
 	hasChanged, hasMissedSplit atomic.Bool
 
-	set    *Set
 	scope  Scope
 	cancel context.CancelCauseFunc
 	ended  chan struct{}
@@ -187,7 +186,7 @@ func (s *Set) BeginJob(ctx context.Context, job topology.Workload, partition int
 func (s *Set) begin(ctx context.Context, h *Hold, key string, partition int) (*Hold, error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	claim, p, err := s.ownership.Claim(ctx, h.workload, key, partition)
+	claim, p, err := s.claim(ctx, h.workload, key, partition)
 	if err != nil {
 		return nil, err
 	}
@@ -196,7 +195,6 @@ func (s *Set) begin(ctx context.Context, h *Hold, key string, partition int) (*H
 	}
 	h.Claim = claim
 	h.began = time.Now()
-	h.set = s
 	h.scope = Scope{hold: h, key: key}
 	h.scope.Context, h.cancel = context.WithCancelCause(ctx)
 	h.ended = make(chan struct{})

@@ -16,6 +16,7 @@ import (
 	"github.com/skshohagmiah/clusterkit/internal/attach"
 	"github.com/skshohagmiah/clusterkit/internal/topology"
 	"github.com/skshohagmiah/clusterkit/internal/transport/keyed"
+	"github.com/skshohagmiah/clusterkit/internal/transport/peek"
 	"github.com/skshohagmiah/clusterkit/ring"
 	"github.com/skshohagmiah/clusterkit/workload/internal/hold"
 )
@@ -101,7 +102,7 @@ func (rt *Route) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		writeUnavailable(w, r, attemptID, errStopping)
 		return
 	}
-	key, r, err := keyed.FindKey(normalize(r), rt.keyOf)
+	key, r, err := peek.FindKey(normalize(r), rt.keyOf)
 	if err != nil {
 		rt.counts[outcomeInvalid].Add(1)
 		failure{http.StatusRequestEntityTooLarge, err.Error()}.respond(w, r)
