@@ -72,15 +72,13 @@ func (f *Func[T, R]) Call(ctx context.Context, item T) (R, error) {
 // The items of one partition run one after the other, so those of one key keep their order. Partitions run
 // concurrently, and a slow or failed owner delays only its own items. An error does not stop the later items.
 func (f *Func[T, R]) CallMany(ctx context.Context, items []T) []Result[R] {
-	calls := make([]call.Item, len(items))
-	var encoded []byte
+	batch := f.function.NewBatch(len(items))
+	defer f.function.Free(batch)
+	calls := batch.Items
 	for i := range items {
-		if cap(encoded)-len(encoded) < usualItemBytes {
-			encoded = make([]byte, 0, usualItemBytes*(len(items)-i))
-		}
 		c := &calls[i]
 		if c.Key, c.Err = f.placedKey(items[i]); c.Err == nil {
-			c.Argument, encoded, c.Err = f.encodeArgument(encoded, &items[i])
+			c.Argument, c.Err = f.encodeArgument(batch.Arguments, &items[i])
 		}
 	}
 	f.function.Call(ctx, calls)
@@ -92,9 +90,6 @@ func (f *Func[T, R]) CallMany(ctx context.Context, items []T) []Result[R] {
 	}
 	return results
 }
-
-// usualItemBytes is the room that a batch expects an item to need.
-const usualItemBytes = 64
 
 // placedKey returns the text whose hash selects the partition of an item.
 func (f *Func[T, R]) placedKey(item T) (string, error) {

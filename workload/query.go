@@ -35,7 +35,7 @@ func NewQuery[T, R any](
 // A split waits 250 ms for the function. If that then finds its [State] divided before it has changed it, its answer is
 // dropped, and both halves are asked.
 func (q *Query[T, R]) AskAll(ctx context.Context, question T) ([]R, error) {
-	argument, _, err := q.encodeArgument(nil, &question)
+	argument, err := q.encodeArgument(new([]byte), &question)
 	if err != nil {
 		return nil, err
 	}

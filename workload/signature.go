@@ -56,19 +56,18 @@ func (s *signature[T, R]) newRun(f func(context.Context, clusterkit.FencingToken
 	}
 }
 
-// encodeArgument returns the encoding of *v, for which it may use the capacity of buffer, and the rest of buffer.
-func (s *signature[T, R]) encodeArgument(buffer []byte, v *T) (argument, rest []byte, err error) {
-	argument, err = s.arguments.append(buffer[len(buffer):], v)
-	if err == nil && len(argument) > call.MaxItemBytes {
-		err = fmt.Errorf("the argument has %d bytes: send at most %d", len(argument), call.MaxItemBytes)
+// encodeArgument appends the encoding of *v to a buffer, and returns it.
+func (s *signature[T, R]) encodeArgument(buffer *[]byte, v *T) ([]byte, error) {
+	start := len(*buffer)
+	extended, err := s.arguments.append(*buffer, v)
+	if size := len(extended) - start; err == nil && size > call.MaxItemBytes {
+		err = fmt.Errorf("the argument has %d bytes: send at most %d", size, call.MaxItemBytes)
 	}
 	if err != nil {
-		return nil, buffer, outcome.Wrap(topology.ErrInvalid, fmt.Errorf("call %q: %w", s.function.Name, err))
+		return nil, outcome.Wrap(topology.ErrInvalid, fmt.Errorf("call %q: %w", s.function.Name, err))
 	}
-	if len(argument) > cap(buffer)-len(buffer) {
-		return argument, buffer, nil
-	}
-	return argument, argument, nil
+	*buffer = extended
+	return extended[start:], nil
 }
 
 func (s *signature[T, R]) decodeResult(encoded []byte, result *R) (err error) {

@@ -7,6 +7,8 @@ import (
 	"fmt"
 	"math/rand/v2"
 	"net"
+	"slices"
+	"sync"
 	"sync/atomic"
 	"time"
 
@@ -62,6 +64,7 @@ type Courier struct {
 	conns    *rpc.SharedConns
 	workers  *Workers
 	offers   Offers[uint64, []byte]
+	frames   sync.Pool // of *[]byte, for requests
 	handlers atomic.Int64
 }
 
@@ -69,6 +72,7 @@ type Courier struct {
 // runs.
 func NewCourier(peers *pool.Pool, protocol string) *Courier {
 	c := &Courier{conns: rpc.NewSharedConns(peers, protocol), workers: NewWorkers()}
+	c.frames.New = func() any { return new([]byte) }
 	c.offers.Size, c.offers.Idle = func(piece []byte) int64 { return int64(len(piece)) }, offerTimeout
 	return c
 }
@@ -76,7 +80,10 @@ func NewCourier(peers *pool.Pool, protocol string) *Courier {
 // Call sends a request to another node, and returns the response. Lanes share the connection equally. If the error
 // matches rpc.ErrNotSent, the handler has not run, and never will.
 func (c *Courier) Call(ctx context.Context, nodeID string, lane int, request Message) (Message, error) {
-	frame, offer, _ := c.pack(request)
+	buffer, _ := c.frames.Get().(*[]byte)
+	defer c.frames.Put(buffer)
+	frame, offer, _ := c.pack((*buffer)[:0], request)
+	*buffer = frame
 	if offer != 0 {
 		defer c.offers.Withdraw(offer)
 	}
@@ -129,7 +136,7 @@ func (c *Courier) handle(lifetime context.Context, request *rpc.Request, caller 
 			return
 		}
 		handler(ctx, message, func(response Message) {
-			frame, _, taken := c.pack(response)
+			frame, _, taken := c.pack(nil, response)
 			if request.Respond(frame); taken != nil {
 				wakeup.Wait(lifetime, taken)
 			}
@@ -157,9 +164,9 @@ func (c *Courier) take(offer uint64) (piece []byte) {
 	return piece
 }
 
-// pack returns a frame with the first pieces of m. If there are others, it also returns the ID of their offer, and
+// pack appends a frame with the first pieces of m to b. If there are others, it also returns the ID of their offer, and
 // the result of Offers.Add.
-func (c *Courier) pack(m Message) (frame []byte, offer uint64, ended <-chan struct{}) {
+func (c *Courier) pack(b []byte, m Message) (frame []byte, offer uint64, ended <-chan struct{}) {
 	inline, size := 0, 0
 	for ; inline < len(m) && (inline == 0 || size+len(m[inline]) <= PieceBytes); inline++ {
 		size += len(m[inline])
@@ -169,7 +176,7 @@ func (c *Courier) pack(m Message) (frame []byte, offer uint64, ended <-chan stru
 		offer = rand.Uint64() | 1 //#nosec G404 -- only authenticated nodes can ask for an offer
 		ended = c.offers.Add(offer, m[inline:]...)
 	}
-	frame = appendHeader(make([]byte, 0, frameHeaderBytes+size), kindMessage, len(m)-inline, offer)
+	frame = appendHeader(slices.Grow(b, frameHeaderBytes+size), kindMessage, len(m)-inline, offer)
 	for _, piece := range m[:inline] {
 		frame = append(frame, piece...)
 	}

@@ -47,7 +47,9 @@ type Item struct {
 
 // Call runs the function for the items, and sets their results. It returns when ctx is done, at the latest.
 func (f *Function) Call(ctx context.Context, items []Item) {
-	valid := make([]*Item, 0, len(items))
+	pooled := f.service.scratch.itemRefs.getZeros(len(items))
+	defer f.service.scratch.itemRefs.put(pooled)
+	valid := (*pooled)[:0]
 	for i := range items {
 		if items[i].Err == nil {
 			valid = append(valid, &items[i])
@@ -211,7 +213,8 @@ func (d *delivery) send(b *batch) (remaining []*Item, reason error) {
 	if f.IsQuery {
 		h.partitions = len(b.topology.Partitions)
 	}
-	request, used := encodeRequest(h, b.items)
+	request, used := f.service.scratch.requests.get(), 0
+	*request, used = appendRequest(*request, h, b.items)
 	sent, unsent := b.items[:used], b.items[used:]
 	began := time.Now()
 	response, err := d.exchange(b.owner, b.lane, request)
@@ -235,14 +238,15 @@ func (d *delivery) send(b *batch) (remaining []*Item, reason error) {
 	return remaining, reason
 }
 
-// exchange passes a request to a node, which may be this one, and returns the response.
-func (d *delivery) exchange(nodeID string, lane int, request []byte) (exchange.Message, error) {
+// exchange passes a request to a node, which may be this one, and returns the response. It frees the request.
+func (d *delivery) exchange(nodeID string, lane int, request *[]byte) (exchange.Message, error) {
 	s := d.function.service
 	if err := d.ctx.Err(); err != nil {
 		return nil, fmt.Errorf("%w: %w", rpc.ErrNotSent, err)
 	}
 	if nodeID != d.host.NodeID {
-		return s.courier.Call(d.ctx, nodeID, lane, exchange.Message{request})
+		defer s.scratch.requests.put(request)
+		return s.courier.Call(d.ctx, nodeID, lane, exchange.Message{*request})
 	}
 	// The function gets no values of the caller, as on another node. It has a goroutine of its own, because it may
 	// outlast the deadline.
@@ -251,7 +255,8 @@ func (d *delivery) exchange(nodeID string, lane int, request []byte) (exchange.M
 	responses := make(chan exchange.Message, 1)
 	s.workers.Run(d.host.Lifetime, func() {
 		defer close(responses)
-		s.serve(ctx, exchange.Message{request}, func(response exchange.Message) { responses <- response })
+		s.serve(ctx, exchange.Message{*request}, func(response exchange.Message) { responses <- response })
+		s.scratch.requests.put(request)
 	})
 	select {
 	case response, ok := <-responses:

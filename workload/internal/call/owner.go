@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"go.opentelemetry.io/otel/trace"
@@ -31,10 +32,11 @@ type group struct {
 
 // serve is the owner's side of a message, from this node or another.
 func (s *Service) serve(ctx context.Context, message exchange.Message, respond func(exchange.Message)) {
-	h, tasks, err := decodeRequest(message[0])
+	h, pooled, err := decodeRequest(message[0], &s.scratch.tasks)
 	if err != nil {
 		return // The caller gets exchange.ErrNoResponse.
 	}
+	tasks := *pooled
 	ctx, span := s.tracer.start(extractTrace(ctx, h.trace), trace.SpanKindServer, h.name, s.host.NodeID, len(tasks))
 	if f, refusal, err := s.admit(ctx, h); err != nil {
 		body := []byte(err.Error())
@@ -44,13 +46,17 @@ func (s *Service) serve(ctx context.Context, message exchange.Message, respond f
 	} else {
 		request := s.host.Requests.Begin(ctx, f.Grace)
 		defer request.End() // A stopping node also waits until the caller has the response.
-		s.runGroups(f.group(request, h, tasks))
+		sorted := s.scratch.taskRefs.getZeros(len(tasks))
+		s.runGroups(f.group(request, h, tasks, *sorted))
+		s.scratch.taskRefs.put(sorted)
 	}
 	if span != nil {
 		hasFailed := func(t task) bool { return t.status != statusDone && t.status != statusRetry }
 		s.tracer.end(span, topology.CountFunc(tasks, hasFailed))
 	}
-	respond(encodeResponse(tasks))
+	response := encodeResponse(tasks)
+	s.scratch.tasks.put(pooled)
+	respond(response)
 }
 
 // admit returns the function of a request, once this node has the caller's topology. If it cannot serve the request, it
@@ -76,8 +82,8 @@ func (s *Service) admit(ctx context.Context, h header) (*Function, status, error
 	return f, statusDone, nil
 }
 
-// group divides tasks by partition.
-func (f *Function) group(request *inflight.Request, h header, tasks []task) []group {
+// group divides tasks by partition. The groups use the memory of sorted, which has an element for each task.
+func (f *Function) group(request *inflight.Request, h header, tasks []task, sorted []*task) []group {
 	t := f.service.host.Ownership.Topology()
 	partitions := len(t.Partitions)
 	if f.IsQuery {
@@ -89,14 +95,14 @@ func (f *Function) group(request *inflight.Request, h header, tasks []task) []gr
 		}
 	}
 	if len(tasks) == 1 {
-		return []group{{f, request, tasks[0].partition, partitions, []*task{&tasks[0]}}}
+		return []group{{f, request, tasks[0].partition, partitions, append(sorted[:0], &tasks[0])}}
 	}
 	// This is a counting sort. index first has the size of each group, and then its position.
-	index, sorted := make([]int, partitions), make([]*task, len(tasks))
+	index := make([]int, partitions)
 	for i := range tasks {
 		index[tasks[i].partition]++
 	}
-	var groups []group
+	groups := make([]group, 0, min(len(tasks), partitions))
 	for partition, size := range index {
 		if size > 0 {
 			index[partition] = len(groups)
@@ -110,21 +116,42 @@ func (f *Function) group(request *inflight.Request, h header, tasks []task) []gr
 	return groups
 }
 
-// runGroups runs groups concurrently, and waits for them.
+// crew runs the groups of a message concurrently, with as few goroutines as that takes.
+//
+// Waking a goroutine costs as much as ten simple items. So each goroutine takes one group after the other, and wakes
+// only one more. If all cores are busy, the first usually finishes alone. If the groups block, each soon has its own.
+type crew struct {
+	service    *Service
+	groups     []group
+	taken      atomic.Int64
+	unfinished sync.WaitGroup
+}
+
 func (s *Service) runGroups(groups []group) {
 	if len(groups) == 1 {
 		groups[0].run()
 		return
 	}
-	var running sync.WaitGroup
-	running.Add(len(groups))
-	for i := range groups {
-		s.workers.Run(s.host.Lifetime, func() {
-			defer running.Done()
-			groups[i].run()
-		})
+	c := &crew{service: s, groups: groups}
+	c.unfinished.Add(len(groups))
+	c.work()
+	c.unfinished.Wait()
+}
+
+func (c *crew) work() {
+	for isFirst := true; ; isFirst = false {
+		next := int(c.taken.Add(1))
+		if next > len(c.groups) {
+			return
+		}
+		if isFirst && next < len(c.groups) {
+			c.service.workers.Run(c.service.host.Lifetime, c.work)
+		}
+		func() {
+			defer c.unfinished.Done()
+			c.groups[next-1].run()
+		}()
 	}
-	running.Wait()
 }
 
 // run sets the status of each task. If the application ends the goroutine, the remaining ones keep statusUnknown.
@@ -137,7 +164,7 @@ func (g *group) run() {
 	defer held.End()
 	began, meter := time.Now(), g.function.service.host.Ownership.Meter()
 	run, scopes := g.function.NewRun(), make([]hold.Scope, len(g.tasks))
-	results := make([]byte, 0, 16*len(g.tasks))
+	results := make([]byte, 0, 4*len(g.tasks))
 	ran := 0
 	for ; ran < len(g.tasks) && held.Context().Err() == nil; ran++ {
 		t := g.tasks[ran]

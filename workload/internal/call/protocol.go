@@ -54,8 +54,8 @@ type task struct {
 	body   []byte
 }
 
-// encodeRequest returns a request with about maxRequestBytes of the first items, and the number of those.
-func encodeRequest(h header, items []*Item) (request []byte, used int) {
+// appendRequest appends a request with about maxRequestBytes of the first items to b. It also returns their number.
+func appendRequest(b []byte, h header, items []*Item) (request []byte, used int) {
 	const overhead = 2 * binary.MaxVarintLen32
 	keyBytes, size := 0, 0
 	for ; used < len(items) && size < maxRequestBytes; used++ {
@@ -65,7 +65,7 @@ func encodeRequest(h header, items []*Item) (request []byte, used int) {
 		}
 	}
 	items = items[:used]
-	b := make([]byte, 0, size+len(h.name)+len(h.codecs)+len(h.trace)+4*overhead)
+	b = slices.Grow(b, size+len(h.name)+len(h.codecs)+len(h.trace)+4*overhead)
 	b = appendField(appendField(appendField(b, h.name), h.codecs), h.trace)
 	b = appendInt(appendInt(binary.AppendUvarint(b, h.version), h.partitions), used)
 	if h.partitions > 0 {
@@ -85,12 +85,13 @@ func encodeRequest(h header, items []*Item) (request []byte, used int) {
 	return b, used
 }
 
-// decodeRequest returns tasks whose arguments refer to request.
-func decodeRequest(request []byte) (header, []task, error) {
+// decodeRequest returns tasks from a pool, whose arguments refer to request.
+func decodeRequest(request []byte, pool *slicePool[task]) (header, *[]task, error) {
 	r := reader{rest: request}
 	h := header{name: string(r.field()), codecs: string(r.field()), trace: r.field(), version: r.number()}
 	h.partitions = r.atMost(topology.MaxPartitions)
-	tasks := make([]task, r.atMost(len(r.rest)))
+	pooled := pool.getZeros(r.atMost(len(r.rest)))
+	tasks := *pooled
 	if first := r.field(); h.partitions > 0 {
 		for i := range tasks {
 			tasks[i] = task{partition: r.atMost(h.partitions - 1), argument: first}
@@ -102,13 +103,13 @@ func decodeRequest(request []byte) (header, []task, error) {
 			tasks[i].key, tasks[i].argument, keys = keys[:length], r.field(), keys[length:]
 		}
 	}
-	return h, tasks, r.finish()
+	return h, pooled, r.finish()
 }
 
 func encodeResponse(tasks []task) exchange.Message {
 	size := 0
 	for i := range tasks {
-		size += 1 + binary.MaxVarintLen32 + len(tasks[i].body)
+		size += 2 + len(tasks[i].body) + len(tasks[i].body)>>7 // A length takes a byte for each seven bits.
 	}
 	b := make([]byte, 0, size)
 	for i := range tasks {
@@ -144,6 +145,11 @@ type reader struct {
 }
 
 func (r *reader) number() uint64 {
+	if len(r.rest) > 0 && r.rest[0] < 0x80 {
+		n := r.rest[0]
+		r.rest = r.rest[1:]
+		return uint64(n)
+	}
 	n, size := binary.Uvarint(r.rest)
 	if size <= 0 {
 		*r = reader{isBroken: true}

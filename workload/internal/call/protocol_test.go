@@ -18,8 +18,10 @@ func TestProtocol_RequestsComeBackEqualAndPartsAreRefused(t *testing.T) {
 			}
 			return &Item{Key: rapid.StringN(1, -1, -1).Draw(t, "key"), Argument: rapid.SliceOf(rapid.Byte()).Draw(t, "item")}
 		}), 1, -1).Draw(t, "items")
-		request, used := encodeRequest(h, items)
-		got, tasks, err := decodeRequest(request)
+		request, used := appendRequest(nil, h, items)
+		var pool slicePool[task]
+		got, pooled, err := decodeRequest(request, &pool)
+		tasks := *pooled
 		if err != nil || used != len(items) || len(tasks) != used || got.name != h.name || got.version != h.version {
 			t.Fatalf("decoded %+v, %d tasks, %v", got, len(tasks), err)
 		}
@@ -29,7 +31,7 @@ func TestProtocol_RequestsComeBackEqualAndPartsAreRefused(t *testing.T) {
 				t.Fatalf("task %d is %+v, want %+v", i, task, item)
 			}
 		}
-		if _, _, err := decodeRequest(request[:rapid.IntRange(0, len(request)-1).Draw(t, "length")]); err == nil {
+		if _, _, err := decodeRequest(request[:rapid.IntRange(0, len(request)-1).Draw(t, "length")], &pool); err == nil {
 			t.Fatal("a part of the request was accepted")
 		}
 	})
@@ -38,8 +40,8 @@ func TestProtocol_RequestsComeBackEqualAndPartsAreRefused(t *testing.T) {
 func TestProtocol_AnyBytesAreSafeToDecode(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		b := rapid.SliceOf(rapid.ByteMax(8)).Draw(t, "bytes")
-		if _, tasks, _ := decodeRequest(b); len(tasks) > len(b) {
-			t.Fatalf("%d bytes have %d tasks", len(b), len(tasks))
+		if _, tasks, _ := decodeRequest(b, new(slicePool[task])); len(*tasks) > len(b) {
+			t.Fatalf("%d bytes have %d tasks", len(b), len(*tasks))
 		}
 		items := []*Item{{}, {}}
 		if decodeResponse([][]byte{b}, items) == nil && items[1].status > statusUnavailable {

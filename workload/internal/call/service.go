@@ -41,6 +41,7 @@ type Service struct {
 	holds   *hold.Set
 	courier *exchange.Courier
 	workers *exchange.Workers
+	scratch scratch
 	tracer  *tracer // nil if tracing is off
 	// stopping is set by BeginStop, and refusesCalls by RefuseCalls.
 	stopping, refusesCalls atomic.Bool

@@ -45,6 +45,7 @@ type Hold struct {
 	hasChanged, hasMissedSplit atomic.Bool
 
 	scope  Scope
+	ctx    context.Context
 	cancel context.CancelCauseFunc
 	ended  chan struct{}
 }
@@ -61,9 +62,9 @@ func (h *Hold) AwaitLease() error {
 	if h.HasLease() {
 		return nil
 	}
-	if err := h.set.ownership.WaitUntil(&h.scope, func() (bool, error) { return h.HasLease(), nil }); err != nil {
-		<-h.scope.Done() // A node that stops cancels all holds.
-		return context.Cause(&h.scope)
+	if err := h.set.ownership.WaitUntil(h.ctx, func() (bool, error) { return h.HasLease(), nil }); err != nil {
+		<-h.ctx.Done() // A node that stops cancels all holds.
+		return context.Cause(h.ctx)
 	}
 	return nil
 }
@@ -196,7 +197,7 @@ func (s *Set) begin(ctx context.Context, h *Hold, key string, partition int) (*H
 	h.Claim = claim
 	h.began = time.Now()
 	h.scope = Scope{hold: h, key: key}
-	h.scope.Context, h.cancel = context.WithCancelCause(ctx)
+	h.ctx, h.cancel = context.WithCancelCause(ctx)
 	h.ended = make(chan struct{})
 	return h, nil
 }

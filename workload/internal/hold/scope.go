@@ -1,13 +1,15 @@
 package hold
 
-import "context"
+import (
+	"context"
+	"time"
+)
 
 // Scope is the context that the application's code gets from a hold. It tells a state which value that code may use.
 //
 // Suppose that a call for the key "lobby" runs while its partition is split. Its scope has the key, so a state finds
 // the half that it belongs to. A job or a query works on the whole partition, whose value is then gone.
 type Scope struct {
-	context.Context
 	hold *Hold
 	key  string
 }
@@ -15,7 +17,7 @@ type Scope struct {
 type scopeKey struct{}
 
 // ForKey returns the scope of the work of h on one key.
-func (h *Hold) ForKey(key string) Scope { return Scope{Context: h.scope.Context, hold: h, key: key} }
+func (h *Hold) ForKey(key string) Scope { return Scope{hold: h, key: key} }
 
 // ScopeOf returns the innermost scope of ctx, or nil unless that belongs to a hold of s.
 func (s *Set) ScopeOf(ctx context.Context) *Scope {
@@ -30,8 +32,17 @@ func (s *Scope) Value(key any) any {
 	if key == (scopeKey{}) {
 		return s
 	}
-	return s.Context.Value(key)
+	return s.hold.ctx.Value(key)
 }
+
+// Deadline implements context.Context.
+func (s *Scope) Deadline() (time.Time, bool) { return s.hold.ctx.Deadline() }
+
+// Done implements context.Context.
+func (s *Scope) Done() <-chan struct{} { return s.hold.ctx.Done() }
+
+// Err implements context.Context.
+func (s *Scope) Err() error { return s.hold.ctx.Err() }
 
 // Hold returns the hold of the work.
 func (s *Scope) Hold() *Hold { return s.hold }

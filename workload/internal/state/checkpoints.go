@@ -15,6 +15,9 @@ import (
 // sizes. A larger one travels alone.
 const MaxBytesInTransit = 256 << 20
 
+// firstDelay is the time from a promotion to its first checkpoint.
+const firstDelay = 50 * time.Millisecond
+
 // follower identifies one copy of a partition. A restart or a new session may have emptied it.
 type follower struct {
 	node    string
@@ -48,14 +51,13 @@ func (s *Store[T]) sendCheckpoints(ctx context.Context, sh *shard[T]) {
 	s.mu.Lock()
 	s.rounds[sh.index] = c.results
 	s.mu.Unlock()
-	for {
+	// The calls that have waited for the promotion go first, because Save would keep them waiting.
+	for isDue := wakeup.Sleep(ctx, min(firstDelay, s.options.Interval/4)); isDue; {
 		began := time.Now()
 		saving := c.startRound(ctx)
 		// The shortest pause comes first, because it usually shows how long this round takes.
-		if !wakeup.Sleep(ctx, time.Until(began.Add(period(s.options.Interval, s.options.Interval, saving)))) ||
-			!wakeup.Sleep(ctx, time.Until(began.Add(period(s.options.Interval, c.lastLatency(), saving)))) {
-			break
-		}
+		isDue = wakeup.Sleep(ctx, time.Until(began.Add(period(s.options.Interval, s.options.Interval, saving)))) &&
+			wakeup.Sleep(ctx, time.Until(began.Add(period(s.options.Interval, c.lastLatency(), saving))))
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
