@@ -14,7 +14,6 @@ import (
 
 	"golang.org/x/time/rate"
 
-	"github.com/skshohagmiah/clusterkit/internal/attach"
 	"github.com/skshohagmiah/clusterkit/internal/topology"
 	"github.com/skshohagmiah/clusterkit/internal/util/wakeup"
 )
@@ -206,7 +205,7 @@ func (w *witness) answer(nodeID string, request witnessRequest) testimony {
 
 // nodeIDOf returns the node that has opened an accepted connection.
 func nodeIDOf(conn net.Conn) string {
-	if stream, ok := conn.(attach.Stream); ok {
+	if stream, ok := conn.(interface{ NodeID() string }); ok {
 		return stream.NodeID()
 	}
 	return ""

@@ -328,7 +328,7 @@ func TestFunc_CountsAsLoadAndInTheMetrics(t *testing.T) {
 			`clusterkit_route_requests_total{outcome="failed",route="add"} 1`,
 			`clusterkit_route_requests_total{outcome="forwarded",route="add"} 1`,
 			`clusterkit_route_requests_total{outcome="invalid",route="add"} 1`,
-			`clusterkit_jobs_running{kind="job",name="state.sums"} 3`,
+			`clusterkit_jobs_running{kind="job",name="clusterkit.state.sums"} 3`,
 			`clusterkit_state_losses_total{state="sums"} 0`,
 		} {
 			if !strings.Contains(metrics, line+"\n") {
@@ -440,4 +440,39 @@ func TestDeclarations_PanicWithTheReason(t *testing.T) {
 		}()
 		must(t, node.Stop())
 	}
+}
+
+func TestFunc_ACallWaitsForTheStartOfItsNode(t *testing.T) {
+	inBubble(t, func(t *testing.T) {
+		clustertest.NewCluster(t, 1, func(node *clusterkit.ClusterKit) *meter {
+			m := newMeter(node, nil)
+			began := time.Now()
+			_, err := m.add.Call(t.Context(), sample{Key: "a"})
+			if took := time.Since(began).Round(time.Second); outcomeOf(err) != "unavailable" || took != 5*time.Second {
+				t.Errorf("a call before Start has returned %v after %v, want ErrUnavailable after 5s", err, took)
+			}
+			return m
+		})
+	})
+}
+
+func TestFunc_AMoveWaitsForOneItemAndNotForTheBatch(t *testing.T) {
+	inBubble(t, func(t *testing.T) {
+		c := newMeters(t, 3)
+		samples := slices.Repeat([]sample{{Key: c.keyOf(1), Value: 1, Takes: 20 * time.Millisecond}}, 500)
+		var stop sync.WaitGroup
+		defer stop.Wait()
+		stop.Go(func() {
+			time.Sleep(time.Second)
+			began := time.Now()
+			if err := c.Stop(1); err != nil || time.Since(began) > time.Second {
+				t.Errorf("Stop has returned %v after %v", err, time.Since(began))
+			}
+		})
+		for i, r := range c.App(0).add.CallMany(t.Context(), samples) {
+			if r.Err != nil || r.Value != int64(i+1) {
+				t.Fatalf("item %d has returned %d, %v", i, r.Value, r.Err)
+			}
+		}
+	})
 }

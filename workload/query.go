@@ -1,7 +1,9 @@
 package workload
 
 import (
+	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"maps"
 	"slices"
@@ -57,7 +59,8 @@ func (q *Query[T, R]) AskAll(ctx context.Context, question T) ([]R, error) {
 	return answers, nil
 }
 
-// PartialError means that some partitions have not answered a query. It matches the errors of all of them.
+// PartialError means that some partitions have not answered a query, which has run on the others. It wraps the error of
+// one of them: the first with ErrUnknown, or else the very first.
 type PartialError struct {
 	// Missing has the error of each such partition, by its index. [Result] lists the errors. If the node has not
 	// learned the topology yet, the index 0 stands for all partitions.
@@ -81,5 +84,13 @@ func (e *PartialError) Error() string {
 	return fmt.Sprintf("workload: the answer lacks %s: %v", strings.Join(names, ", "), e.Missing[indexes[0]])
 }
 
-// Unwrap returns the errors of the missing partitions.
-func (e *PartialError) Unwrap() []error { return slices.Collect(maps.Values(e.Missing)) }
+// Unwrap returns the error of one missing partition, so that e matches only one outcome.
+func (e *PartialError) Unwrap() (first error) {
+	for _, index := range slices.Sorted(maps.Keys(e.Missing)) {
+		if errors.Is(e.Missing[index], topology.ErrUnknown) {
+			return e.Missing[index]
+		}
+		first = cmp.Or(first, e.Missing[index])
+	}
+	return first
+}

@@ -10,8 +10,6 @@ import (
 	"sync"
 	"time"
 
-	"golang.org/x/sync/semaphore"
-
 	"github.com/skshohagmiah/clusterkit"
 	"github.com/skshohagmiah/clusterkit/hooks/failures"
 	ckhttp "github.com/skshohagmiah/clusterkit/http"
@@ -34,8 +32,8 @@ type set struct {
 	host      attach.WorkloadHost
 	holds     *hold.Set
 	router    *route.Router
-	forwards  route.Forwards      // the results of the requests that router forwards
-	inTransit *semaphore.Weighted // see state.Config
+	forwards  route.Forwards // the results of the requests that router forwards
+	inTransit state.Transit
 
 	mu       sync.Mutex
 	declared []topology.Workload // only grows
@@ -62,7 +60,7 @@ func setOf(kit *clusterkit.ClusterKit) *set {
 
 func newSet(node attach.Node, host attach.WorkloadHost) *set {
 	holds := hold.NewSet(host.NodeID, host.Ownership, host.Logger)
-	s := &set{Handover: holds, node: node, host: host, holds: holds, inTransit: semaphore.NewWeighted(state.MaxBytesInTransit)}
+	s := &set{Handover: holds, node: node, host: host, holds: holds}
 	s.router = route.NewRouter(route.Config{WorkloadHost: host, Holds: holds, Forwards: &s.forwards})
 	node.AddMetrics(s.collect)
 	return s
@@ -102,7 +100,7 @@ func (s *set) addFunction(d call.Declaration) (f *call.Function, err error) {
 }
 
 func (s *set) stateConfig() state.Config {
-	return state.Config{WorkloadHost: s.host, Node: s.node, Holds: s.holds, InTransit: s.inTransit}
+	return state.Config{WorkloadHost: s.host, Node: s.node, Holds: s.holds, InTransit: &s.inTransit}
 }
 
 func (s *set) addState(store stateStore) error {

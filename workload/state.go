@@ -31,8 +31,9 @@ type StateOptions[T any] struct {
 	Save func(value T, w io.Writer) error
 	// Load reads what Save has written, in this build or in another one of the same rollout. It is required.
 	//
-	// A starting node loads and saves each of its partitions once. If that fails, it does not become ready, so a
-	// rollout halts, and the other nodes keep the state. A new primary that cannot load one passes the partition on.
+	// A starting node loads each of its partitions, saves it, and loads it again. If that fails, it does not become
+	// ready, so a rollout halts, and the other nodes keep the state. A new primary that cannot load one passes the
+	// partition on. To give up a state that no build can read, let Load return an empty value.
 	Load func(r io.Reader) (T, error)
 	// Split removes each key for which moves is true from value, and returns a new value that has them. Pass the key
 	// by which the calls were placed: the result of keyOf, or its tag with [WithHashTags]. If Split is nil, the cluster
@@ -57,14 +58,20 @@ type State[T any] struct{ store *state.Store[T] }
 //
 // A join, a rollout, a drain or a split loses nothing, because the primary hands its value over once its calls have
 // ended. It also sends each follower a checkpoint of a changed value, so a crash loses at most StateOptions.Interval.
-// A node saves at most 256 MiB of those ahead of the network. The status shows them as the job "state.NAME", and
-// reports it if they keep failing.
+// A node saves no more for a follower while 256 MiB are on their way to it. A move or a split needs memory for one
+// saved copy of its partitions. The status shows the checkpoints as the job "clusterkit.state.NAME", and reports it if
+// they keep failing.
 //
-// If no copy is left, the partition starts empty. The node then calls StateOptions.OnLoss, logs an error, and counts it
-// in clusterkit_state_losses_total. That also happens in a graceful stop if no other node can take the partition.
+// A stopping node needs the time to finish one Save, and to save and send all its partitions. Stop allows 4.5 s, so use
+// Run or Shutdown for large states. If the time ends first, or Save fails, the stop returns an error, and the successor
+// continues from its checkpoint. It logs an error, and counts that in clusterkit_state_losses_total.
+//
+// If no copy is left, the partition starts empty. The node then calls StateOptions.OnLoss, and reports it in the same
+// way. That also happens after a graceful stop if no other node could take the partition.
 //
 // If states are the program's only stores, the node has StorageVolatile, whatever Options.Storage says. Next to tables
-// or hooks, they count as a store of the program's own, and no backup has them.
+// or hooks, they count as a store of the program's own, and no backup has them. With a replication factor of 1, a
+// stopping node then copies all its data to another one.
 func NewState[T any](node *clusterkit.ClusterKit, name string, options StateOptions[T]) *State[T] {
 	if err := options.validate(name); err != nil {
 		panic(fmt.Errorf("%w: state %q: %w", topology.ErrInvalid, name, err))
@@ -103,6 +110,7 @@ func (o *StateOptions[T]) validate(name string) error {
 
 // Update calls f with the value of a partition, and returns its error. No other call uses that value concurrently.
 // What f changes stays changed, even if it fails. It must not keep the value, or call the same State.
+// If it calls a function, a route or a table, a split that begins at that moment fails.
 //
 // ctx selects the partition. It is or derives from the context of a function, a query, a routed request or a job.
 // Update returns ErrInvalid for any other context, and ErrNotPrimary if that work has lost its partition. A job that

@@ -1,6 +1,7 @@
 package workload_test
 
 import (
+	"bufio"
 	"bytes"
 	"context"
 	"errors"
@@ -195,6 +196,13 @@ func TestState_TellsOfALossAndOnlyOfThat(t *testing.T) {
 }
 
 func TestState_ARolloutMayAddIt(t *testing.T) {
+	t.Parallel()
+	for _, replicas := range []int{1, 3} {
+		t.Run(fmt.Sprint(replicas), func(t *testing.T) { testAddingAState(t, replicas) })
+	}
+}
+
+func testAddingAState(t *testing.T, replicas int) {
 	inBubble(t, func(t *testing.T) {
 		isNew := false
 		c := &meters{t: t}
@@ -204,10 +212,13 @@ func TestState_ARolloutMayAddIt(t *testing.T) {
 				return newMeter(node, nil)
 			}
 			return nil
-		})
+		}, withConfig(func(c *clusterkit.Config) { c.ReplicationFactor = replicas }))
 		isNew = true
 		c.rollOut(0, 1, 2)
 		c.push(0, oneEach())
+		if losses := c.losses(); losses != 0 {
+			t.Errorf("OnLoss was called %d times for a state that never existed", losses)
+		}
 		c.rollOut(0, 1, 2)
 		c.expect(0, 1, 1)
 	})
@@ -225,6 +236,17 @@ func TestState_ABuildThatCannotLoadOrSaveHaltsTheRollout(t *testing.T) {
 				s, err := load(r)
 				if s[key] > 0 {
 					return nil, errBug
+				}
+				return s, err
+			}
+		},
+		"what Save writes": func(o *workload.StateOptions[sums]) {
+			save, load := o.Save, o.Load
+			o.Save = func(s sums, w io.Writer) error { return save(s, bufio.NewWriter(w)) } // It lacks a Flush.
+			o.Load = func(r io.Reader) (sums, error) {
+				s, err := load(r)
+				if err != nil {
+					err = errBug
 				}
 				return s, err
 			}
@@ -341,7 +363,7 @@ func TestState_ReportsCheckpointsThatKeepFailing(t *testing.T) {
 		c.push(0, []sample{{Key: strings.Repeat("k", 2000), Value: 1}})
 		time.Sleep(30 * time.Second)
 		problems := fmt.Sprint(c.Node(0).Health().Problems)
-		if !strings.Contains(problems, `"state.sums"`) || !strings.Contains(problems, "StateOptions.MaxBytes") {
+		if !strings.Contains(problems, `"clusterkit.state.sums"`) || !strings.Contains(problems, "StateOptions.MaxBytes") {
 			t.Errorf("the problems are %q, want the state and the option", problems)
 		}
 	})
@@ -444,4 +466,124 @@ func TestState_ALateStoreStopsANodeThatHasBecomeVolatile(t *testing.T) {
 			t.Errorf("the node has ended with %v, want ErrInvalid", err)
 		}
 	})
+}
+
+func TestState_MovesWithTheOnlyReplicaOfATable(t *testing.T) {
+	inBubble(t, func(t *testing.T) {
+		c := &meters{t: t}
+		c.Cluster = clustertest.NewCluster(t, 3, func(node *clusterkit.ClusterKit) *meter {
+			replica.New[string](node, "names", replica.Options{})
+			return newMeter(node, nil)
+		}, withConfig(func(c *clusterkit.Config) { c.ReplicationFactor = 1 }))
+		c.push(0, oneEach())
+		c.rollOut(0, 1, 2)
+		c.expect(0, 1, 1)
+	})
+}
+
+func TestState_ASplitDoesNotWaitForAnUpdateThatWaitsForIt(t *testing.T) {
+	inBubble(t, func(t *testing.T) {
+		var outers []*workload.Func[string, int64]
+		c := &meters{t: t}
+		c.Cluster = clustertest.NewCluster(t, 2, func(node *clusterkit.ClusterKit) *meter {
+			m := newMeter(node, nil)
+			keyOf := func(key string) string { return key }
+			inner := workload.NewFunc(node, "inner", keyOf,
+				func(context.Context, clusterkit.FencingToken, string) (int64, error) { return 1, nil })
+			outers = append(outers, workload.NewFunc(node, "outer", keyOf,
+				func(ctx context.Context, _ clusterkit.FencingToken, key string) (n int64, err error) {
+					err = m.state.Update(ctx, func(s sums) error {
+						time.Sleep(100 * time.Millisecond) // The split begins.
+						n, err = inner.Call(ctx, key)
+						s[key] += n
+						return err
+					})
+					return n, err
+				}))
+			return m
+		})
+		split := make(chan error)
+		time.AfterFunc(10*time.Millisecond, func() { split <- c.Node(0).Admin().SplitPartitions(t.Context(), 12) })
+		began := time.Now()
+		if _, err := outers[0].Call(t.Context(), "key-0"); err != nil || time.Since(began) > 2*time.Second {
+			t.Errorf("the call has returned %v after %v", err, time.Since(began))
+		}
+		if err := <-split; err == nil {
+			t.Error("the split has divided a value during an Update")
+		}
+		c.split(12)
+		if sum := c.read(0, question{})["key-0"]; sum != 1 {
+			t.Errorf("the sum is %d, want 1", sum)
+		}
+	})
+}
+
+func TestState_ASlowFollowerDelaysNoOther(t *testing.T) {
+	inBubble(t, func(t *testing.T) {
+		padding := make([]byte, 3<<20)
+		c := newChangedMeters(t, 3, func(o *workload.StateOptions[sums]) {
+			save := o.Save
+			o.Save = func(s sums, w io.Writer) error {
+				err := save(s, w)
+				if len(s) > 0 {
+					_, _ = w.Write(padding)
+				}
+				return err
+			}
+		}, func(_ int, o *clusterkit.Options) { o.Failover.MinLease = 1500 * time.Millisecond })
+		workload.SetBytesInTransit(c.Node(1), 1)
+		var own []sample
+		for _, s := range oneEach() {
+			if c.ownerOf(s.Key) == 1 {
+				own = append(own, s)
+			}
+		}
+		c.Delay(2, 300*time.Millisecond)
+		const pushes, pause = 60, 100 * time.Millisecond
+		for range pushes {
+			c.push(1, own)
+			time.Sleep(pause)
+		}
+		c.Kill(1)
+		c.Delay(2, 0)
+		time.Sleep(5 * time.Second)
+		for key, sum := range c.read(0, question{}) {
+			if sum < pushes-int64(time.Second/pause) {
+				t.Errorf("%s has the sum %d after %d pushes", key, sum, pushes)
+			}
+		}
+	})
+}
+
+func TestState_TellsOfAStopThatCouldNotHandItOver(t *testing.T) {
+	t.Parallel()
+	for _, savingFails := range []bool{false, true} {
+		t.Run(fmt.Sprint(savingFails), func(t *testing.T) {
+			inBubble(t, func(t *testing.T) {
+				var isBroken atomic.Bool
+				c := newChangedMeters(t, 3, func(o *workload.StateOptions[sums]) {
+					save := o.Save
+					o.Save = func(s sums, w io.Writer) error {
+						if isBroken.Load() {
+							return errRejected
+						}
+						return save(s, w)
+					}
+				})
+				time.Sleep(time.Second)
+				isBroken.Store(savingFails)
+				c.push(0, oneEach())
+				if err := c.Stop(1); (err != nil) != savingFails {
+					t.Errorf("Stop has returned %v", err)
+				}
+				c.read(0, question{})
+				const none = `clusterkit_state_losses_total{state="sums"} 0`
+				isTold := !strings.Contains(c.get(0, "/metrics"), none) || !strings.Contains(c.get(2, "/metrics"), none)
+				if isTold != savingFails {
+					t.Errorf("the metrics show a loss: %v, want %v", isTold, savingFails)
+				}
+				isBroken.Store(false)
+			})
+		})
+	}
 }

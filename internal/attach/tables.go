@@ -126,7 +126,7 @@ type Leases interface {
 	Acquire(ctx context.Context, p *topology.Partition) (ownership.Token, context.Context, error)
 }
 
-// Streams connects a node to other nodes and to clients. Each accepted connection is a [Stream].
+// Streams connects a node to other nodes and to clients. Each accepted connection is an rpc.Stream.
 type Streams interface {
 	// ListenStream accepts the streams that nodes open with DialStream.
 	ListenStream(protocol string) (net.Listener, error)
@@ -136,13 +136,6 @@ type Streams interface {
 	DialStream(ctx context.Context, nodeID, protocol string) (net.Conn, error)
 	// Peers returns the node's pool of connections.
 	Peers() *pool.Pool
-}
-
-// Stream is an accepted connection.
-type Stream interface {
-	net.Conn
-	// NodeID returns the ID of the remote node, or "" for a client.
-	NodeID() string
 }
 
 // Control changes the topology. Each method returns when its change is committed.

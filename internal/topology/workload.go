@@ -3,6 +3,7 @@ package topology
 import (
 	"fmt"
 	"slices"
+	"strings"
 
 	"github.com/skshohagmiah/clusterkit/internal/util/textcheck"
 )
@@ -33,11 +34,19 @@ func HookFor(role Role) Workload { return Workload{Kind: "hook for the role", Na
 // String returns the kind and the quoted name, such as `route "rooms"`.
 func (w Workload) String() string { return fmt.Sprintf("%s %.80q", w.Kind, w.Name) }
 
+// StatePrefix and the name of a state form the name of the job by which a node declares that state.
+const StatePrefix = "clusterkit.state."
+
 // maxWorkloads is the maximum length of Node.Workloads.
 const maxWorkloads = 256
 
 // Declares reports whether the node's program has declared w. It returns false if n is nil.
 func (n *Node) Declares(w Workload) bool { return n != nil && slices.Contains(n.Workloads, w) }
+
+// HasState reports whether the node's program has declared a state of package workload, which ends with its process.
+func (n *Node) HasState() bool {
+	return slices.ContainsFunc(n.Workloads, func(w Workload) bool { return strings.HasPrefix(w.Name, StatePrefix) })
+}
 
 // validateWorkloads checks the value of Node.Workloads.
 func validateWorkloads(workloads []Workload) error {

@@ -16,13 +16,13 @@ import (
 //   - If d and e stop too, no node remains, and nothing is copied.
 //
 // With a replication factor of 1, a durable replica is not copied either. It returns with its node, and a copy would
-// make every restart as slow as a drain.
+// make every restart as slow as a drain. A node with a state in memory has no such choice.
 func MustCopyBeforeStop(t *topology.Topology, p *topology.Partition, nodeID string) bool {
 	if t.CanSpare(p, nodeID, topology.AbsenceStop) {
 		return false
 	}
 	stopping := t.Node(nodeID)
-	if stopping.Storage == topology.StorageDurable && t.Config.ReplicationFactor == 1 {
+	if stopping.Storage == topology.StorageDurable && t.Config.ReplicationFactor == 1 && !stopping.HasState() {
 		return false
 	}
 	return slices.ContainsFunc(t.Nodes, func(n *topology.Node) bool {

@@ -57,7 +57,7 @@ func Serve(listener net.Listener, tasks *wakeup.TaskGroup, handle func(request *
 		if err != nil {
 			return // The listener fails only when it is closed.
 		}
-		caller := conn.(interface{ NodeID() string }).NodeID()
+		caller := conn.(rpc.Stream).NodeID()
 		handler := rpc.Handler{Handle: func(request *rpc.Request) { handle(request, caller) }}
 		started := tasks.Go(func() {
 			_ = rpc.Serve(tasks.Context(), conn, handler) // The other node dials again.

@@ -19,6 +19,13 @@ const maxUnsent = 16 << 20
 // minUnsent replaces maxUnsent while the client has no bytes left in its limits.
 const minUnsent = 16 << 10
 
+// Stream is a connection that a node has accepted for one of its protocols.
+type Stream interface {
+	net.Conn
+	// NodeID returns the ID of the remote node, or "" for a client.
+	NodeID() string
+}
+
 // Handler processes the requests of one connection.
 // Both functions run on the goroutine that called Serve, and must not block.
 type Handler struct {

@@ -5,9 +5,9 @@ import (
 	"errors"
 	"net"
 
-	"github.com/skshohagmiah/clusterkit/internal/attach"
 	"github.com/skshohagmiah/clusterkit/internal/topology"
 	"github.com/skshohagmiah/clusterkit/internal/transport/netutil"
+	"github.com/skshohagmiah/clusterkit/internal/transport/rpc"
 )
 
 // Protocol names the streams between the machines of two nodes. The dialing node sends a peerRequest. A
@@ -131,7 +131,7 @@ func (m *Manager) Serve(conn net.Conn) {
 	defer stream.Close()
 	var request peerRequest
 	if stream.Receive(&request) == nil {
-		m.serve(ctx, stream, conn.(attach.Stream).NodeID(), request)
+		m.serve(ctx, stream, conn.(rpc.Stream).NodeID(), request)
 	}
 }
 

@@ -6,7 +6,6 @@ import (
 	"net"
 	"time"
 
-	"github.com/skshohagmiah/clusterkit/internal/attach"
 	"github.com/skshohagmiah/clusterkit/internal/transport/rpc"
 	"github.com/skshohagmiah/clusterkit/internal/util/wakeup"
 	"github.com/skshohagmiah/clusterkit/internal/version"
@@ -125,18 +124,18 @@ func (s *Server) logConnectionError(message, node string, err error) {
 }
 
 // accept handles each stream of a listener on its own goroutine.
-func (s *Server) accept(listener net.Listener, handle func(attach.Stream)) {
+func (s *Server) accept(listener net.Listener, handle func(rpc.Stream)) {
 	for {
 		conn, err := listener.Accept()
 		if err != nil {
 			return // Accept fails only after the listener or the node has stopped.
 		}
-		s.tasks.Go(func() { handle(conn.(attach.Stream)) })
+		s.tasks.Go(func() { handle(conn.(rpc.Stream)) })
 	}
 }
 
 // receivePackets passes a node's packets to the engine. The stream replaces an earlier one from that node.
-func (s *Server) receivePackets(stream attach.Stream) {
+func (s *Server) receivePackets(stream rpc.Stream) {
 	node := stream.NodeID()
 	ctx, cancel := context.WithCancel(s.ctx)
 	defer cancel()

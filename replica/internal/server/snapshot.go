@@ -11,8 +11,8 @@ import (
 	"sync"
 	"time"
 
-	"github.com/skshohagmiah/clusterkit/internal/attach"
 	"github.com/skshohagmiah/clusterkit/internal/topology"
+	"github.com/skshohagmiah/clusterkit/internal/transport/rpc"
 	"github.com/skshohagmiah/clusterkit/internal/util/wakeup"
 	"github.com/skshohagmiah/clusterkit/replica/internal/engine"
 	"github.com/skshohagmiah/clusterkit/replica/internal/kv"
@@ -146,7 +146,7 @@ type pendingInstall struct {
 	done chan struct{}
 }
 
-func (s *Server) receiveSnapshot(stream attach.Stream) {
+func (s *Server) receiveSnapshot(stream rpc.Stream) {
 	defer stream.Close()
 	defer context.AfterFunc(s.ctx, func() { _ = stream.Close() })()
 	err := s.storeSnapshot(&ackingConn{Conn: stream, rest: s.restOfNewCopy()})

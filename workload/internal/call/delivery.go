@@ -198,7 +198,9 @@ func (d *delivery) pause(b *batch, reason error) error {
 	ctx, cancel := context.WithTimeout(d.ctx, wakeup.Backoff(b.attempts, minRetryDelay, maxRetryDelay))
 	defer cancel()
 	// The error is usually the end of the delay. The next attempt notices if the node has stopped.
-	_ = d.host.Ownership.WaitUntil(ctx, func() (bool, error) { return d.host.Ownership.Topology() != b.topology, nil })
+	_ = d.host.Ownership.WaitUntil(ctx, func() (bool, error) {
+		return d.host.Ownership.Topology().Version != b.topology.Version, nil
+	})
 	if err := d.ctx.Err(); err != nil {
 		return fmt.Errorf("%w: %w", reason, err)
 	}

@@ -156,31 +156,50 @@ func (c *crew) work() {
 
 // run sets the status of each task. If the application ends the goroutine, the remaining ones keep statusUnknown.
 func (g *group) run() {
-	held, refusal, err := g.begin()
-	if err != nil {
-		setStatus(g.tasks, refusal, err)
-		return
+	for len(g.tasks) > 0 {
+		held, refusal, err := g.begin()
+		if err != nil {
+			setStatus(g.tasks, refusal, err)
+			return
+		}
+		g.tasks = g.tasks[g.runUnder(held):]
 	}
+}
+
+// runUnder runs the first tasks until a move waits for the hold, and ends that. It returns how many have a status.
+func (g *group) runUnder(held *hold.Hold) (ran int) {
 	defer held.End()
 	began, meter := time.Now(), g.function.service.host.Ownership.Meter()
-	run, scopes := g.function.NewRun(), make([]hold.Scope, len(g.tasks))
-	results := make([]byte, 0, 4*len(g.tasks))
-	ran := 0
-	for ; ran < len(g.tasks) && held.Context().Err() == nil; ran++ {
+	run, size := g.function.NewRun(), len(g.tasks)
+	if held.IsAwaited() {
+		size = 1
+	}
+	scopes, results := make([]hold.Scope, size), make([]byte, 0, 4*size)
+	for ; ran < size && held.Context().Err() == nil && (ran == 0 || !held.IsAwaited()); ran++ {
 		t := g.tasks[ran]
 		scopes[ran] = held.ForKey(t.key)
 		meter.Count(g.partition, t.key)
 		results = g.runTask(run, &scopes[ran], t, results)
 	}
-	if ran < len(g.tasks) {
+	if ran > 0 {
+		meter.Observe(time.Since(began)/time.Duration(ran), 0)
+		g.count(g.tasks[:ran])
+		// Without a lease, a successor may have begun with an older state. The caller must not rely on the results then.
+		if held.AwaitLease() != nil {
+			setStatus(g.tasks[:ran], statusUnknown, errOwnerLost)
+		}
+	}
+	if held.Context().Err() != nil {
 		setStatus(g.tasks[ran:], statusRetry, context.Cause(held.Context()))
+		return len(g.tasks)
 	}
-	if ran == 0 {
-		return
-	}
-	meter.Observe(time.Since(began)/time.Duration(ran), 0)
+	return ran
+}
+
+// count counts the tasks for which the function has run.
+func (g *group) count(tasks []*task) {
 	var counts tally
-	for _, t := range g.tasks[:ran] {
+	for _, t := range tasks {
 		if t.status == statusDone {
 			counts[outcomeLocal]++
 		} else if t.status != statusInvalid && t.status != statusRetry {
@@ -188,10 +207,6 @@ func (g *group) run() {
 		}
 	}
 	g.function.count(&counts)
-	// Without a lease, a successor may have begun with an older state. The caller must not rely on these results then.
-	if held.AwaitLease() != nil {
-		setStatus(g.tasks[:ran], statusUnknown, errOwnerLost)
-	}
 }
 
 // runTask calls the function for t. Its result goes to the end of results, which runTask returns.

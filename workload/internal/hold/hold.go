@@ -36,11 +36,12 @@ var ErrHeldBack = errors.New("the owner of the key is handing it over")
 type Hold struct {
 	Claim
 
-	workload topology.Workload
-	began    time.Time
-	request  *inflight.Request // nil for a job
-	jobGrace time.Duration     // 0 for the default
-	isQuery  bool
+	workload  topology.Workload
+	began     time.Time
+	request   *inflight.Request // nil for a job
+	jobGrace  time.Duration     // 0 for the default
+	isQuery   bool
+	isAwaited atomic.Bool // by a release
 	// hasChanged and hasMissedSplit record what the work has done with states; see Scope.
 	hasChanged, hasMissedSplit atomic.Bool
 
@@ -68,6 +69,10 @@ func (h *Hold) AwaitLease() error {
 	}
 	return nil
 }
+
+// IsAwaited reports whether a move or a stop waits for the hold. Work that has several steps then takes a new hold for
+// each, so that it can continue on the next owner.
+func (h *Hold) IsAwaited() bool { return h.isAwaited.Load() }
 
 // End reports that the work has returned. Call it exactly once.
 func (h *Hold) End() {
@@ -123,7 +128,7 @@ func (s *Set) admit(h *Hold, p *topology.Partition) error {
 		}
 	}
 	for _, g := range gates {
-		g.holds = append(g.holds, h)
+		g.add(h)
 	}
 	s.holds[h] = struct{}{}
 	return nil

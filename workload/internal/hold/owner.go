@@ -1,8 +1,6 @@
 package hold
 
 import (
-	"slices"
-	"strings"
 	"time"
 
 	"github.com/skshohagmiah/clusterkit/internal/topology"
@@ -17,21 +15,16 @@ const (
 	stateTimeout = topology.DefaultRoleChangeTimeout
 	// MaxKeyBytes equals the limit of a table.
 	MaxKeyBytes = 4 << 10
-	// statePrefix and the name of a state form the name of its job.
-	statePrefix = "state."
 )
 
 // StateJob returns the workload by which a node declares a state. Its checkpoints appear in the status under that name.
 func StateJob(name string) topology.Workload {
-	return topology.Workload{Kind: topology.WorkloadJob, Name: statePrefix + name}
+	return topology.Workload{Kind: topology.WorkloadJob, Name: topology.StatePrefix + name}
 }
 
 // TimeToServe returns how long work waits for the primary of p, while that is handing p over or preparing to serve it.
 func TimeToServe(t *topology.Topology, p *topology.Partition) time.Duration {
-	isState := func(w topology.Workload) bool {
-		return w.Kind == topology.WorkloadJob && strings.HasPrefix(w.Name, statePrefix)
-	}
-	if primary := t.Node(p.Primary); primary != nil && slices.ContainsFunc(primary.Workloads, isState) {
+	if primary := t.Node(p.Primary); primary != nil && primary.HasState() {
 		return stateTimeout
 	}
 	return OwnerTimeout

@@ -3,7 +3,6 @@ package hold
 import (
 	"cmp"
 	"context"
-	"maps"
 	"math/rand/v2"
 	"slices"
 	"time"
@@ -35,6 +34,12 @@ type gate struct {
 	holds []*Hold
 }
 
+// add makes the release of g wait for h.
+func (g *gate) add(h *Hold) {
+	g.holds = append(g.holds, h)
+	h.isAwaited.Store(true)
+}
+
 // release executes the decisions of a quiesce.Release.
 type release struct {
 	set    *Set
@@ -61,7 +66,7 @@ func (s *Set) Release(ctx context.Context, p *topology.Partition, limits func() 
 	}
 	for h := range s.holds {
 		if h.Uses(p.Index) && (!p.Move.IsSplit() || !h.isRequest()) {
-			g.holds = append(g.holds, h)
+			g.add(h)
 		}
 	}
 	s.mu.Unlock()
@@ -116,7 +121,9 @@ func (s *Set) ReleaseAll(ctx context.Context, limits func() inflight.Limits) {
 	g := new(gate)
 	s.mu.Lock()
 	s.stopGate = g
-	g.holds = slices.Collect(maps.Keys(s.holds))
+	for h := range s.holds {
+		g.add(h)
+	}
 	s.mu.Unlock()
 
 	(&release{set: s, gate: g, limits: limits, isPatient: func() bool { return false }, began: time.Now()}).run(ctx)

@@ -3,7 +3,6 @@ package state
 import (
 	"context"
 	"sync"
-	"sync/atomic"
 	"time"
 
 	"github.com/skshohagmiah/clusterkit/hooks/failures"
@@ -11,12 +10,12 @@ import (
 	"github.com/skshohagmiah/clusterkit/internal/util/wakeup"
 )
 
-// MaxBytesInTransit limits the periodic checkpoints that a node has saved and not yet delivered, by their previous
-// sizes. A larger one travels alone.
-const MaxBytesInTransit = 256 << 20
-
-// firstDelay is the time from a promotion to its first checkpoint.
-const firstDelay = 50 * time.Millisecond
+const (
+	// firstDelay is the time from a promotion to its first checkpoint.
+	firstDelay = 50 * time.Millisecond
+	// crowdedDelay is how often a round checks whether one of its followers has room in Transit.
+	crowdedDelay = 10 * time.Millisecond
+)
 
 // follower identifies one copy of a partition. A restart or a new session may have emptied it.
 type follower struct {
@@ -30,7 +29,6 @@ type sender[T any] struct {
 	store   *Store[T]
 	shard   *shard[T]
 	results *failures.Run // store.mu guards it
-	size    int64         // of the last checkpoint
 
 	mu sync.Mutex
 	// delivered has the version that each follower has confirmed, and isBusy the followers that are receiving one.
@@ -82,42 +80,38 @@ func (c *sender[T]) lastLatency() time.Duration {
 // A slow follower skips rounds, and delays no other.
 func (c *sender[T]) startRound(ctx context.Context) (saving time.Duration) {
 	s := c.store
+	began, weight := time.Now(), c.shard.expectedBytes.Load()
 	current, _ := c.shard.describe()
-	targets := c.chooseTargets(current.version)
+	targets, isCrowded := c.chooseTargets(current.version, weight)
+	for len(targets) == 0 && isCrowded && wakeup.Sleep(ctx, crowdedDelay) {
+		targets, isCrowded = c.chooseTargets(current.version, weight)
+	}
 	if len(targets) == 0 {
 		return 0
 	}
-	began, weight := time.Now(), min(c.size, MaxBytesInTransit)
-	if s.config.InTransit.Acquire(ctx, weight) != nil {
-		return 0
-	}
 	savingSince := time.Now()
-	saved, err := s.snapshot(ctx, c.shard)
+	saved, saveErr := s.snapshot(ctx, c.shard) // It is nil if Save fails, or a later transition has emptied the shard.
 	saving = time.Since(savingSince)
-	if saved == nil { // Save has failed, or a later transition has emptied the shard.
-		s.config.InTransit.Release(weight)
-		for _, to := range targets {
-			c.finish(ctx, to, version{}, began, err)
-		}
-		return saving
+	if saved != nil {
+		c.shard.expectedBytes.Store(saved.bytes())
 	}
-	c.size = saved.bytes()
-	var running atomic.Int64
-	running.Store(int64(len(targets)))
 	for _, to := range targets {
 		s.config.Go(func() {
+			defer s.config.InTransit.remove(to.node, weight)
+			if saved == nil {
+				c.finish(ctx, to, version{}, began, saveErr)
+				return
+			}
 			_, err := s.ask(ctx, to.node, kindStore, c.shard.index, saved)
 			c.finish(ctx, to, saved.version, began, err)
-			if running.Add(-1) == 0 {
-				s.config.InTransit.Release(weight)
-			}
 		})
 	}
 	return saving
 }
 
-// chooseTargets returns the followers that need a checkpoint, and marks them as busy. It forgets former followers.
-func (c *sender[T]) chooseTargets(current version) (targets []follower) {
+// chooseTargets returns the followers that need a checkpoint and have room for its size, and marks them as busy.
+// isCrowded reports that one lacks the room. It forgets former followers.
+func (c *sender[T]) chooseTargets(current version, size int64) (targets []follower, isCrowded bool) {
 	p := c.store.config.Ownership.Topology().Partitions[c.shard.index]
 	delivered, isFailing := make(map[follower]version), make(map[follower]bool)
 	c.mu.Lock()
@@ -131,16 +125,20 @@ func (c *sender[T]) chooseTargets(current version) (targets []follower) {
 		if delivered[f] = c.delivered[f]; c.isFailing[f] {
 			isFailing[f] = true
 		}
-		if !c.isBusy[f] && current.isNewer(c.delivered[f]) {
+		switch {
+		case c.isBusy[f] || !current.isNewer(c.delivered[f]):
+		case c.store.config.InTransit.tryAdd(n.ID, size):
 			c.isBusy[f] = true
 			targets = append(targets, f)
+		default:
+			isCrowded = true
 		}
 	}
 	c.delivered, c.isFailing = delivered, isFailing
 	if len(isFailing) == 0 {
 		c.store.noteCheckpoint(c.results, nil)
 	}
-	return targets
+	return targets, isCrowded
 }
 
 // finish records the result of a checkpoint for one follower.

@@ -20,7 +20,7 @@ func TestPeriod(t *testing.T) {
 }
 
 func TestShard_AnOlderCheckpointNeverReplacesANewerState(t *testing.T) {
-	sh := new(shard[*int])
+	sh := &shard[*int]{mu: newLock()}
 	offer := func(epoch, changes uint64) {
 		sh.accept(&checkpoint{summary: summary{version: version{epoch, changes}}}, func() bool { return true })
 	}

@@ -18,11 +18,11 @@ const protocolPrefix = "clusterkit.state.1/"
 const MaxNameBytes = 64 - len(protocolPrefix)
 
 type header struct {
-	Kind    kind
-	IsFinal bool
+	Kind              kind
+	IsFinal, IsClosed bool
 	// Partition is the subject of a request. The receiver first waits for the Topology version.
-	Partition, Partitions    int32
-	Topology, Epoch, Changes uint64
+	Partition, Partitions             int32
+	Topology, Epoch, Changes, Primary uint64
 }
 
 type kind byte
@@ -48,6 +48,7 @@ func encode(k kind, partition int, topologyVersion uint64, c *checkpoint) exchan
 	}
 	h.Partitions = int32(c.partitions) //#nosec G115 -- at most topology.MaxPartitions
 	h.IsFinal, h.Epoch, h.Changes = c.isFinal, c.version.epoch, c.version.changes
+	h.IsClosed, h.Primary = c.isClosed, c.primary
 	first, _ := binary.Append(nil, binary.LittleEndian, h) // The size is fixed.
 	return slices.Concat([][]byte{first}, c.pieces)
 }
@@ -59,6 +60,7 @@ func decode(m exchange.Message) (h header, _ *checkpoint, _ error) {
 	}
 	c := &checkpoint{summary: summary{
 		version: version{epoch: h.Epoch, changes: h.Changes}, isFinal: h.IsFinal, partitions: int(h.Partitions),
+		isClosed: h.IsClosed, primary: h.Primary,
 	}}
 	if c.pieces = m[1:]; len(m[0]) > size {
 		c.pieces = slices.Concat([][]byte{m[0][size:]}, m[1:])

@@ -5,10 +5,11 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"io"
 	"slices"
 	"sync"
 	"time"
+
+	"github.com/cespare/xxhash/v2"
 
 	"github.com/skshohagmiah/clusterkit/hooks"
 	"github.com/skshohagmiah/clusterkit/internal/topology"
@@ -33,10 +34,14 @@ func (s *Store[T]) Transition(ctx context.Context, t hooks.Transition) error {
 	if sh.endCheckpoints != nil {
 		sh.endCheckpoints()
 	}
-	isSplit := t.After == topology.RoleRevoked && t.Reason == string(topology.ReasonSplit)
-	if t.After != topology.RolePrimary && !isSplit { // Requests outlast a split.
+	if t.After == topology.RoleRevoked && t.Session != 0 && t.Reason == string(topology.ReasonSplit) {
+		return sh.pause(ctx) // Requests outlast a split.
+	}
+	if t.After != topology.RolePrimary {
 		// Without a session, the node has only lost its lease or is stopping, and its epoch may resume.
 		sh.close(t.Epoch, t.After == topology.RoleRevoked && t.Session != 0)
+		sh.openEpoch = 0
+		sh.unpause()
 	}
 	switch t.After {
 	case topology.RolePrimary:
@@ -59,11 +64,14 @@ func (s *Store[T]) Transition(ctx context.Context, t hooks.Transition) error {
 // promote opens the newest state of a partition, and starts its checkpoints.
 func (s *Store[T]) promote(ctx context.Context, sh *shard[T], epoch uint64) error {
 	partitions := len(s.config.Ownership.Topology().Partitions)
-	if !sh.resume(epoch, partitions) {
+	defer sh.unpause()
+	// After an aborted split, an Update may still hold the lock, and wait for this promotion.
+	if sh.openEpoch != epoch && !sh.resume(epoch, partitions) {
 		if err := s.open(ctx, sh, epoch, partitions); err != nil {
 			return err
 		}
 	}
+	sh.openEpoch = epoch
 	checkpointCtx, cancel := context.WithCancel(s.config.Lifetime) //#nosec G118 -- the next transition calls cancel
 	sh.endCheckpoints = cancel
 	s.config.Go(func() { s.sendCheckpoints(checkpointCtx, sh) })
@@ -91,6 +99,8 @@ func (s *Store[T]) open(ctx context.Context, sh *shard[T], epoch uint64, partiti
 	var loaded version
 	if c != nil {
 		loaded = c.version
+		sh.expectedBytes.Store(c.bytes())
+		lostChanges = cmp.Or(lostChanges, s.checkHandover(c))
 	}
 	isLost := c == nil && s.mayHaveHadState(sh.index)
 	if isLost && s.options.OnLoss != nil {
@@ -105,7 +115,7 @@ func (s *Store[T]) open(ctx context.Context, sh *shard[T], epoch uint64, partiti
 		if loaded.epoch == epoch {
 			next.changes = loaded.changes + 1
 		}
-		sh.setValue(value, summary{version: next, partitions: partitions}, true)
+		sh.setValue(value, summary{version: next, partitions: partitions, primary: xxhash.Sum64String(s.config.NodeID)}, true)
 	}
 	sh.mu.Unlock()
 	switch id := topology.PartitionID(sh.index); {
@@ -116,18 +126,30 @@ func (s *Store[T]) open(ctx context.Context, sh *shard[T], epoch uint64, partiti
 		s.config.Logger.Error("no copy of a state is left, so it starts empty", "state", s.name, "partition", id)
 	case lostChanges != nil:
 		s.losses.Add(1)
-		s.config.Logger.Error("a state continues from its last checkpoint, and has lost the later changes",
+		s.config.Logger.Error("a state continues from its last checkpoint, and may have lost later changes",
 			"state", s.name, "partition", id, "error", lostChanges)
+	}
+	return nil
+}
+
+// checkHandover returns an error if the primary of a checkpoint has stopped gracefully without sending its last one.
+// The cluster reports a crash, but takes such a stop for harmless.
+func (s *Store[T]) checkHandover(c *checkpoint) error {
+	for _, n := range s.config.Ownership.Topology().Nodes {
+		hasStopped := n.State == topology.NodeDown && n.Reason == topology.DownStopped
+		if hasStopped && !c.isClosed && xxhash.Sum64String(n.ID) == c.primary {
+			return fmt.Errorf("%s has stopped before it could hand the state over: check its Save, or give it more time", n.ID)
+		}
 	}
 	return nil
 }
 
 // mayHaveHadState tells a partition without any copy from one that is new. Every node that has copied a partition has
 // at least a blank checkpoint, until it restarts. A new node becomes the primary without a copy only in a new cluster,
-// or after a loss that the cluster has recorded.
+// or after a loss that the cluster has recorded. Any other node has been restarted to add the state.
 func (s *Store[T]) mayHaveHadState(index int) bool {
-	return s.config.Node.Incarnation()>>startCountShift > 1 ||
-		s.config.Ownership.Topology().Partitions[index].Losses > 0
+	isNewNode := s.config.Node.Incarnation()>>startCountShift == 1
+	return s.ranBefore || (isNewNode && s.config.Ownership.Topology().Partitions[index].Losses > 0)
 }
 
 // fetchNewest gives a shard the newest state that the running replicas have. It fails if one may have the only copy,
@@ -191,7 +213,7 @@ func (s *Store[T]) holders(index int, match func(*topology.Replica) bool) (nodes
 	return nodes
 }
 
-// copy fetches the state for a new replica. It fails unless this build can load the state and save it again, so that
+// copy fetches the state for a new replica. It fails unless this build can use the state, so that
 // a rollout of one that cannot halts while the other nodes still have it.
 func (s *Store[T]) copy(ctx context.Context, sh *shard[T]) error {
 	t := s.config.Ownership.Topology()
@@ -209,11 +231,10 @@ func (s *Store[T]) copy(ctx context.Context, sh *shard[T]) error {
 	if c == nil {
 		return nil // The node still has the value from its time as the primary.
 	}
-	value, err := s.load(c, sh.index, len(t.Partitions))
-	if err == nil {
-		err = s.saveTo(io.Discard, value)
+	err := s.verify(ctx, c, sh.index, len(t.Partitions))
+	if ctx.Err() == nil {
+		s.noteReadable(sh.index, err)
 	}
-	s.noteReadable(sh.index, err)
 	return err
 }
 
@@ -241,9 +262,6 @@ func (s *Store[T]) fetchFromPrimary(ctx context.Context, sh *shard[T], primary s
 func (s *Store[T]) handOver(ctx context.Context, sh *shard[T], t hooks.Transition) error {
 	move := s.config.Ownership.Topology().Partitions[sh.index].Move
 	isPlanned := move.HasRevoked() && move.Session == t.Session
-	if isPlanned && move.IsSplit() {
-		return nil
-	}
 	targets := s.holders(sh.index, func(r *topology.Replica) bool { return isPlanned && r.Node == move.To })
 	hasSuccessor := len(targets) > 0
 	if !hasSuccessor {

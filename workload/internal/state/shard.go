@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"context"
 	"fmt"
-	"sync"
 	"sync/atomic"
 
 	"github.com/skshohagmiah/clusterkit/internal/topology"
@@ -33,6 +32,10 @@ type summary struct {
 	version version
 	// isFinal means that the state has every change that its epoch has made, or ever will.
 	isFinal bool
+	// isClosed means that the state's primary had closed it. Unless it is final too, the epoch may have resumed.
+	isClosed bool
+	// primary is the hash of the ID of that primary.
+	primary uint64
 	// partitions is the number of partitions to which the state belongs. It may have doubled since.
 	partitions int
 }
@@ -59,11 +62,18 @@ type shard[T any] struct {
 	// hasData and savedBytes let the status read the shard while the application holds mu.
 	hasData    atomic.Bool
 	savedBytes atomic.Int64
-	// endCheckpoints ends the checkpoints of the current promotion, or is nil. Only the partition's hook uses it.
+	// expectedBytes is the size of the last checkpoint that this node has loaded or saved as the primary.
+	expectedBytes atomic.Int64
+	// paused, if it is not nil, is closed at the end of a split. No access begins until then.
+	paused atomic.Pointer[chan struct{}]
+
+	// Only the partition's hook uses these. endCheckpoints ends the checkpoints of the current promotion, or is nil.
+	// openEpoch is the epoch in which that has opened the value, or 0 once it is closed.
 	endCheckpoints context.CancelFunc
+	openEpoch      uint64
 
 	// mu is held while the application uses value.
-	mu sync.RWMutex
+	mu lock
 	summary
 	// Invariant: if hasValue is true, saved is nil. isOpen implies hasValue.
 	value    T
@@ -73,8 +83,17 @@ type shard[T any] struct {
 	isOpen bool
 }
 
-// access calls f, unless the shard belongs to more partitions than the caller has assumed.
-func (sh *shard[T]) access(held *hold.Hold, partitions int, changes bool, f func(T) error) (wasSplit bool, _ error) {
+// obstacle is the reason to repeat an access.
+type obstacle uint8
+
+const (
+	obstacleNone   obstacle = iota
+	obstaclePaused          // a split is in progress
+	obstacleSplit           // the shard belongs to more partitions than the caller has assumed
+)
+
+// access calls f, unless it returns an obstacle or errClosed.
+func (sh *shard[T]) access(held *hold.Hold, partitions int, changes bool, f func(T) error) (obstacle, error) {
 	if changes {
 		sh.mu.Lock()
 		defer sh.mu.Unlock()
@@ -85,14 +104,48 @@ func (sh *shard[T]) access(held *hold.Hold, partitions int, changes bool, f func
 	// A successor asks for the version only once this node knows of it, so it misses no change that passes here.
 	switch {
 	case !sh.isOpen || !held.Survives():
-		return false, errClosed
+		return obstacleNone, errClosed
+	case sh.paused.Load() != nil:
+		return obstaclePaused, nil
 	case sh.partitions > partitions:
-		return true, nil
+		return obstacleSplit, nil
 	case changes:
 		sh.version.changes++
 		held.NoteChange()
 	}
-	return false, f(sh.value)
+	return obstacleNone, f(sh.value)
+}
+
+// pause makes new accesses wait, and returns when the others have ended, or ctx is done.
+//
+// Suppose that an Update calls a function, which waits for the end of the split. If the split had been committed, its
+// hook would wait for that Update in turn. So the split waits here, where the leader can still give it up.
+func (sh *shard[T]) pause(ctx context.Context) error {
+	sh.paused.CompareAndSwap(nil, new(make(chan struct{})))
+	return sh.mu.awaitIdle(ctx)
+}
+
+// unpause ends a pause, if there is one.
+func (sh *shard[T]) unpause() {
+	if paused := sh.paused.Swap(nil); paused != nil {
+		close(*paused)
+	}
+}
+
+// awaitUnpaused returns nil once the shard is not paused.
+func (sh *shard[T]) awaitUnpaused(ctx context.Context, held *hold.Hold) error {
+	paused := sh.paused.Load()
+	if paused == nil {
+		return nil
+	}
+	select {
+	case <-*paused:
+		return nil
+	case <-ctx.Done():
+		return context.Cause(ctx)
+	case <-held.Context().Done():
+		return errClosed
+	}
 }
 
 // describe returns the summary of the shard, and its checkpoint, which is nil if it has a value or nothing.
@@ -138,11 +191,12 @@ func (sh *shard[T]) setValue(value T, s summary, isOpen bool) {
 func (sh *shard[T]) close(epoch uint64, isFinal bool) {
 	sh.mu.Lock()
 	defer sh.mu.Unlock()
-	sh.isOpen = false
-	if isFinal && sh.hasValue && sh.version.epoch == epoch && !sh.isFinal {
-		sh.isFinal = true
-		sh.version.changes++ // The final checkpoint replaces an equal one.
+	isFinal = isFinal && sh.hasValue && sh.version.epoch == epoch
+	if sh.isOpen || (isFinal && !sh.isFinal) {
+		sh.isClosed, sh.isFinal = true, isFinal
+		sh.version.changes++ // The next checkpoint replaces an equal one.
 	}
+	sh.isOpen = false
 }
 
 // resume opens the value for an epoch, if no other node can have been the primary since the shard was last open.
@@ -155,7 +209,8 @@ func (sh *shard[T]) resume(epoch uint64, partitions int) bool {
 	if sh.version.epoch != epoch {
 		sh.version = version{epoch: epoch}
 	}
-	sh.isOpen, sh.isFinal = true, false
+	sh.isOpen, sh.isClosed, sh.isFinal = true, false, false
+	sh.version.changes++
 	return true
 }
 

@@ -96,5 +96,5 @@ func (s *Store[T]) collect(out chan<- prometheus.Metric) {
 	send(prometheus.GaugeValue, "checkpoint_bytes", "Memory of the checkpoints that this node keeps as a follower.",
 		float64(bytes))
 	send(prometheus.CounterValue, "losses_total", "Partitions that this node has started empty because no copy was "+
-		"left, or from an old checkpoint because Save had failed.", float64(s.losses.Load()))
+		"left, or from an old checkpoint because a planned handover had failed.", float64(s.losses.Load()))
 }

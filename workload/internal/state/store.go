@@ -24,12 +24,13 @@ import (
 	"fmt"
 	"io"
 	"net"
+	"os"
+	"path/filepath"
 	"sync"
 	"sync/atomic"
 	"time"
 
 	"github.com/puzpuzpuz/xsync/v4"
-	"golang.org/x/sync/semaphore"
 
 	"github.com/skshohagmiah/clusterkit/hooks/failures"
 	"github.com/skshohagmiah/clusterkit/internal/attach"
@@ -52,10 +53,9 @@ type Options[T any] struct {
 // Config holds the dependencies of a Store. All fields are required.
 type Config struct {
 	attach.WorkloadHost
-	Node  attach.Node
-	Holds *hold.Set
-	// InTransit has a weight of MaxBytesInTransit. All states of a node share it.
-	InTransit *semaphore.Weighted
+	Node      attach.Node
+	Holds     *hold.Set
+	InTransit *Transit
 }
 
 // Store has the shards of one state on one node. It is safe for concurrent use.
@@ -65,8 +65,11 @@ type Store[T any] struct {
 	options  Options[T]
 	config   Config
 	courier  *exchange.Courier
-	listener net.Listener // set by Open
 	shards   *xsync.Map[int, *shard[T]]
+
+	// Open sets these. ranBefore says that an earlier process with the same DataDir has declared the state.
+	listener  net.Listener
+	ranBefore bool
 
 	losses, failedCheckpoints atomic.Uint64
 
@@ -93,6 +96,13 @@ func (s *Store[T]) Open() (err error) {
 		return err
 	}
 	s.config.Node.AddMetrics(s.collect)
+	// The empty directory tells the next process a lost state from a new one.
+	marker := filepath.Join(s.config.Node.DataDir(), "states", s.name+".seen")
+	_, err = os.Stat(marker)
+	s.ranBefore = err == nil
+	if err := os.MkdirAll(marker, 0o700); err != nil {
+		s.config.Logger.Warn("the next start cannot report the loss of a state", "state", s.name, "error", err)
+	}
 	return nil
 }
 
@@ -113,9 +123,16 @@ func (s *Store[T]) Access(ctx context.Context, changes bool, f func(T) error) er
 	}
 	held := scope.Hold()
 	for index, partitions := held.Token.Partition, held.PartitionCount; ; {
-		wasSplit, err := s.shard(index).access(held, partitions, changes, f)
-		if !wasSplit {
+		sh := s.shard(index)
+		obstacle, err := sh.access(held, partitions, changes, f)
+		if obstacle == obstacleNone {
 			return err
+		}
+		if obstacle == obstaclePaused {
+			if err := sh.awaitUnpaused(ctx, held); err != nil {
+				return err
+			}
+			continue
 		}
 		if scope.Key() == "" {
 			held.NoteMissedSplit()
@@ -132,6 +149,6 @@ func (s *Store[T]) shard(index int) *shard[T] {
 	if sh, ok := s.shards.Load(index); ok {
 		return sh
 	}
-	sh, _ := s.shards.LoadOrStore(index, &shard[T]{index: index})
+	sh, _ := s.shards.LoadOrStore(index, &shard[T]{index: index, mu: newLock()})
 	return sh
 }

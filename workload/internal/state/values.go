@@ -3,10 +3,10 @@ package state
 // This file calls the application's functions that convert values.
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
-	"io"
 	"net"
 	"slices"
 
@@ -30,18 +30,24 @@ func (s *Store[T]) snapshot(ctx context.Context, sh *shard[T]) (*checkpoint, err
 
 func (s *Store[T]) save(ctx context.Context, value T, of summary) (*checkpoint, error) {
 	w := &pieceWriter{ctx: ctx, maxBytes: s.options.MaxBytes}
-	if err := s.saveTo(w, value); err != nil {
-		return nil, err
-	}
-	if w.err != nil { // Save has ignored it.
-		return nil, fmt.Errorf("state %q: Save: %w", s.name, w.err)
+	err := guard.Isolate(func() error { return s.options.Save(value, w) })
+	if err = cmp.Or(err, w.err); err != nil { // Save may have ignored an error.
+		return nil, fmt.Errorf("state %q: Save: %w", s.name, err)
 	}
 	return &checkpoint{summary: of, pieces: w.pieces}, nil
 }
 
-func (s *Store[T]) saveTo(w io.Writer, value T) error {
-	if err := guard.Isolate(func() error { return s.options.Save(value, w) }); err != nil {
-		return fmt.Errorf("state %q: Save: %w", s.name, err)
+// verify returns an error unless this build can load a checkpoint, save the value, and load that again.
+func (s *Store[T]) verify(ctx context.Context, c *checkpoint, index, partitions int) error {
+	value, err := s.load(c, index, partitions)
+	if err != nil {
+		return err
+	}
+	if c, err = s.save(ctx, value, summary{partitions: partitions}); err != nil {
+		return err
+	}
+	if _, err := s.load(c, index, partitions); err != nil {
+		return fmt.Errorf("it cannot read what its Save has written: %w", err)
 	}
 	return nil
 }
@@ -104,6 +110,8 @@ func (s *Store[T]) Split(ctx context.Context, split hooks.Split) error {
 			from.partitions *= 2
 			from.version.changes++
 			into.setValue(moved, from.summary, true)
+			into.expectedBytes.Store(from.expectedBytes.Load())
+			into.paused.Store(new(make(chan struct{})))
 			return nil
 		}
 		s.config.Logger.Error("a state cannot be split", "partition", split.From, "error", errors.Join(err, saveErr))
