@@ -53,6 +53,7 @@ func (w *world) kill(nodes ...int) {
 		w.unsound[i] = true
 		isKilled, _ := w.killed.Load(i)
 		isKilled.(*atomic.Bool).Store(true)
+		w.states.crash(w.cluster.Node(i))
 	}
 	w.cluster.Kill(nodes...)
 	if w.feature.isVolatile() {
@@ -131,6 +132,7 @@ func (w *world) hang(nodes ...int) {
 	w.begin("%v hang", nodes)
 	for _, i := range nodes {
 		w.hung[i] = true
+		w.states.cutOff(w.cluster.Node(i))
 		for _, other := range except(w.cluster.Running(), i) {
 			w.cut(i, other)
 		}
@@ -147,6 +149,7 @@ func (w *world) resume() {
 	w.t.Helper()
 	w.begin("the network heals")
 	w.cluster.Heal()
+	w.states.heal()
 	clear(w.hung)
 }
 

@@ -13,17 +13,22 @@ func listKeys[M anyTally](_ context.Context, m M, _ string, _ struct{}) ([]strin
 	return m.keys(), nil
 }
 
-// askAll lists the keys of all partitions, if the feature has machines. No key may occur twice, and the ledger judges
-// each acknowledged key that is missing. An error counts as a failed call.
+// askAll lists the keys of all partitions, if the feature has machines or states. No key may occur twice, and the
+// ledger judges each acknowledged key that is missing. An error counts as a failed call.
 func (l *load) askAll(e entry) error {
-	a, ok := e.app.(*machinesApp)
-	if !ok {
+	var ask func(context.Context, struct{}) ([][]string, error)
+	switch a := e.app.(type) {
+	case *machinesApp:
+		ask = func(ctx context.Context, q struct{}) ([][]string, error) { return a.entries.list.AskAll(ctx, q) }
+	case *statesApp:
+		ask = a.list.AskAll
+	default:
 		return nil
 	}
 	ctx, cancel := context.WithTimeout(e.ctx, callLimit)
 	defer cancel()
 	acknowledged, mayFail := l.world.ledger.keys(), l.mayFail.Load()
-	answers, err := a.entries.list.AskAll(ctx, struct{}{})
+	answers, err := ask(ctx, struct{}{})
 	call := fmt.Sprintf("at %v, AskAll through %s", l.world.now(), nodeID(e.number))
 	if checked(l.world.t, err) != nil {
 		l.mu.Lock()

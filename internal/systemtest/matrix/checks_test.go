@@ -264,7 +264,7 @@ func (w *world) audit() {
 		w.must("read "+key, w.load.read(e, key))
 	}
 	w.must("ask all partitions", w.load.askAll(e))
-	v := w.ledger.audit(func(key string) uint64 { return losses(e.node, key) })
+	v := w.ledger.audit(func(key string) uint64 { return w.reportedLosses(e.node, key) })
 	if len(v.destroyed) > 0 {
 		w.fatalf("%d of %d acknowledged writes are lost although a node had them, such as %s",
 			len(v.destroyed), len(keys), v.destroyed[0])

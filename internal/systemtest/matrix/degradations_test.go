@@ -62,6 +62,7 @@ func reachesOnlyLeader(w *world) {
 		}
 	}
 	w.begin("%s reaches only the leader", nodeID(victim))
+	w.states.cutOff(w.cluster.Node(victim))
 	for _, other := range except(followers, victim) {
 		w.cut(victim, other)
 	}

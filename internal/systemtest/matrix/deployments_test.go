@@ -32,7 +32,7 @@ var deployments = []event{
 var aMinority = nodes(3, 5, "most nodes are all nodes, which is the event all-stop-together")
 
 func lessToDeclare(f feature, _ int) string {
-	if !f.isStore() && !f.hasCache {
+	if !f.isStore() && !f.hasCache && !f.hasStates {
 		return "the calls need all that the feature declares"
 	}
 	return ""
@@ -290,7 +290,7 @@ func canary(r release) func(*world) {
 		w.deploy(node, r)
 		w.settle()
 		w.expectService()
-		if r == smallerRelease && (w.feature.hasOwnStore() || w.feature.hasMachines) {
+		if r == smallerRelease && (w.feature.hasOwnStore() || w.feature.hasMachines || w.feature.hasStates) {
 			w.expectRefusedSplit()
 		} else if !w.feature.hasCache {
 			w.expect(declarations() != before, "%s declares something else", nodeID(node))

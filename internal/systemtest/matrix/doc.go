@@ -22,6 +22,9 @@
 //   - The replicas end equal, and a state machine applies no command twice.
 //   - Concurrent calls of a method take effect once, and one that fails leaves no trace.
 //   - After a planned change, no owner serves before its predecessor has saved its state in memory.
+//   - An item of a function runs at most once, after the earlier ones of its key. A query covers each partition once.
+//   - A state loses only the last interval of a primary that fails, and what one that is cut off adds to it. If no copy
+//     is left, OnLoss reports that.
 //   - A faulty build of a state machine halts its rollout, and its rollback needs no operator.
 //   - A query of all partitions finds each acknowledged key exactly once, or fails.
 //   - The newest moment of "clusterkit backup --follow" equals a new backup. The archiver notices every loss. It starts

@@ -72,6 +72,7 @@ func (w *world) replicasOfAPartition() []int {
 func killed(choose victims) func(*world) {
 	return func(w *world) {
 		nodes := choose(w)
+		w.beginResponses()
 		checkBystanders := w.watchBystanders(nodes)
 		w.kill(nodes...)
 		w.expectFailover(nodes...)

@@ -63,6 +63,14 @@ var features = []feature{
 		name: "late-saves", storage: clusterkit.StorageNone, hasLongRequests: true,
 		declare: declareLateSaves, check: checkLateSaves,
 	},
+	{
+		name: "functions", storage: clusterkit.StorageNone, hasLongRequests: true,
+		declare: declareFunctions, check: checkFunctions,
+	},
+	{
+		name: "states", storage: clusterkit.StorageVolatile, hasStates: true, hasLongRequests: true,
+		declare: declareStates, check: func(*world) {}, // The ledger has all its rules.,
+	},
 }
 
 // feature is a program that uses one feature of the library.
@@ -93,6 +101,8 @@ type feature struct {
 	hasHolders bool
 	// hasCache means that the releases differ only in a value type, which the topology does not record.
 	hasCache bool
+	// hasStates means that declare returns a *statesApp, and that the smaller release cannot split.
+	hasStates bool
 	// declare sets up a node before each of its starts.
 	declare func(process) app
 	// check tests the feature's own rules after each event, when the cluster has settled and no call is in flight.
@@ -136,10 +146,12 @@ type process struct {
 	isKilled *atomic.Bool
 	// database is shared by all processes of a world.
 	database *database
-	// holders, copies and lateSaves are shared too.
+	// holders, copies, lateSaves, steps and states are shared too.
 	holders   *holders
 	copies    *copies
 	lateSaves *lateSaves
+	steps     *stepLog
+	states    *stateLog
 }
 
 // release is a version of the program.

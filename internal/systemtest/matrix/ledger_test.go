@@ -31,6 +31,8 @@ type write struct {
 	excused bool
 	// reverted means that the test has restored a backup which may lack the write.
 	reverted bool
+	// exposed means that the primary of a state has failed before a checkpoint had to have the write.
+	exposed bool
 	// missed means that a read did not find the key after the acknowledgement.
 	missed bool
 	// lossesBefore is the Partition.Losses of the key when the write began.
@@ -81,6 +83,15 @@ func (l *ledger) miss(key string) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	l.writes[key].missed = true
+}
+
+// expose allows the loss of a write until the next audit, without a report.
+func (l *ledger) expose(key string) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if w := l.writes[key]; w != nil {
+		w.exposed = true
+	}
 }
 
 // keys returns the sorted keys of the acknowledged writes.
@@ -189,10 +200,10 @@ func (l *ledger) audit(losses func(key string) uint64) (v verdict) {
 		w := l.writes[key]
 		switch {
 		case !w.missed:
-			w.excused, w.reverted = false, false
+			w.excused, w.reverted, w.exposed = false, false, false
 			w.lossesBefore = losses(key)
 			continue
-		case w.reverted:
+		case w.reverted, w.exposed:
 		case !w.excused:
 			v.destroyed = append(v.destroyed, key)
 		case losses(key) <= w.lossesBefore:

@@ -146,7 +146,7 @@ func (l *load) call(e entry, key string) error {
 
 	_, isStore := e.app.(store)
 	if isStore {
-		l.world.ledger.begin(key, losses(e.node, key))
+		l.world.ledger.begin(key, l.world.reportedLosses(e.node, key))
 	}
 	mayFail, began := l.mayFail.Load(), time.Now()
 	err := checked(l.world.t, e.app.call(ctx, key))
@@ -187,6 +187,14 @@ func losses(node *clusterkit.ClusterKit, key string) uint64 {
 		return 0
 	}
 	return p.Losses
+}
+
+// reportedLosses returns how often the feature has been told of the loss of a key's partition.
+func (w *world) reportedLosses(node *clusterkit.ClusterKit, key string) uint64 {
+	if p, err := node.GetPartition(key); err == nil && w.feature.hasStates {
+		return w.states.lossesOf(p.Index)
+	}
+	return losses(node, key)
 }
 
 // admit sends calls to the current process of a node.

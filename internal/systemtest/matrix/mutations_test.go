@@ -202,6 +202,51 @@ var mutations = []mutation{
 		cell: "routes/hang-two-of-five/5-nodes", symptom: "looks complete",
 	},
 	{
+		defect: "an item is sent again after its response was lost",
+		edits:  []edit{{"workload/internal/call/delivery.go", "errors.Is(err, rpc.ErrNotSent) {", "err != nil {"}},
+		cell:   "functions/kill-leader/3-nodes", symptom: "runs twice",
+	},
+	{
+		defect: "an owner runs the last item first",
+		edits: []edit{{
+			"workload/internal/call/owner.go", "append(g.tasks, &tasks[i])", "append([]*task{&tasks[i]}, g.tasks...)",
+		}},
+		cell: "functions/rolling-restart/3-nodes", symptom: "is out of order",
+	},
+	{
+		defect: "a query hides its missing partitions",
+		edits:  []edit{{"workload/internal/call/delivery.go", "missing[p] = item.Err", "_ = p"}},
+		cell:   "functions/hang-leader/3-nodes", symptom: "a query does not cover",
+	},
+	{
+		defect: "a successor continues from a periodic checkpoint",
+		// Either rule alone gets it the final one.
+		edits: []edit{
+			{"workload/internal/state/roles.go", "return s.handOver(ctx, sh, t)", "return nil"},
+			{"workload/internal/state/shard.go", "return s.isFinal && s.version.epoch+1 == epoch", "return true"},
+		},
+		cell: "states/rolling-restart/3-nodes", symptom: lostWrites,
+	},
+	{
+		defect: "checkpoints are far more than an interval apart",
+		edits: []edit{{
+			"workload/internal/state/checkpoints.go", "max(interval-interval/10-latency,", "max(40*interval,",
+		}},
+		cell: "states/kill-leader/3-nodes", symptom: lostWrites,
+	},
+	{
+		defect: "a state starts empty without OnLoss",
+		edits:  []edit{{"workload/internal/state/roles.go", "isLost && s.options.OnLoss != nil", "false"}},
+		cell:   "states/power-failure/3-nodes", symptom: "lost without a report",
+	},
+	{
+		defect: "both halves of a split state keep the same keys",
+		edits: []edit{{
+			"workload/internal/state/values.go", "into.setValue(moved,", "_ = moved; into.setValue(from.value,",
+		}},
+		cell: "states/split/3-nodes", symptom: "AskAll through .* twice",
+	},
+	{
 		defect: "a job starts while its predecessor rides through",
 		edits:  []edit{{"internal/topology/straggler.go", "found && s.Delays(kind)", "found && false"}},
 		test:   "internal/systemtest.TestRideThrough_SuccessorsWaitButRequestsDoNot", symptom: "has begun on",

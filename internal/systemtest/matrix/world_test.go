@@ -83,6 +83,8 @@ type world struct {
 	// database is the source of the cache.
 	database  database
 	lateSaves lateSaves
+	steps     *stepLog
+	states    *stateLog
 	// isPlanned is that of the current event.
 	isPlanned bool
 	// archiver is that of the current event. It is nil unless the feature has one.
@@ -102,6 +104,7 @@ func newWorld(t *testing.T, f feature, size int, seed uint64, minLease time.Dura
 		webPods: make(map[int]bool), minLease: minLease, build: machineBuild{version: 1, checksumVersion: 1},
 	}
 	w.load = &load{world: w}
+	w.steps, w.states = newStepLog(), newStateLog(w.ledger)
 	w.holders = &holders{t: t, latest: make(map[string]*tenure)}
 	w.cluster = clustertest.NewCluster(t, 0, w.declare, w.configure)
 	w.start(0)
@@ -125,6 +128,7 @@ func (w *world) declare(node *clusterkit.ClusterKit) app {
 		t: w.t, node: node, dataDir: w.cluster.DataDir(i), release: w.releases[i], database: &w.database,
 		lateSaves: &w.lateSaves, savesInJobs: w.savesInJobs, client: w.clientOf(httpAddr.(string)),
 		holders: w.holders, copies: &w.copies, isKilled: isKilled, build: w.build, padding: w.feature.padding,
+		steps: w.steps, states: w.states,
 	})
 	w.apps.Store(i, a)
 	if w.beforeStart != nil {
@@ -170,6 +174,7 @@ func (w *world) play(e event) {
 	w.copies.wasSlow.Store(false)
 	stopLoad := w.load.start()
 	defer stopLoad()
+	w.writeSteadily()
 	e.play(w)
 	w.settle()
 	w.expectService()
