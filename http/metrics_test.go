@@ -88,7 +88,7 @@ func TestMetrics_CoverMonitoringRules(t *testing.T) {
 	if err != nil || len(files) < 4 {
 		t.Fatalf("got files %v, error %v; want at least 4 files", files, err)
 	}
-	elsewhere := regexp.MustCompile(`^clusterkit_(table|replica|machine|store|route)_`)
+	elsewhere := regexp.MustCompile(`^clusterkit_(table|replica|machine|store|route|state)_`)
 	for _, file := range files {
 		b, err := os.ReadFile(file)
 		if err != nil {

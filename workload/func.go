@@ -23,7 +23,7 @@ type Func[T, R any] struct {
 // Result is the outcome of one item. Err is one of these:
 //   - nil: the function has returned Value.
 //   - The function's error, or its panic. It keeps its text, and errors.Is finds the errors that it wraps by their
-//     texts. It never matches ErrUnavailable.
+//     texts. It never matches ErrUnavailable, ErrInvalid or another error that says that nothing was done.
 //   - clusterkit.ErrUnavailable: no owner was reachable in time. The function has not run, so a retry is safe.
 //   - clusterkit.ErrUnknown: the owner has failed, or the context has ended. The function may have run, or still run.
 //   - clusterkit.ErrInvalid: the item exceeds a limit, or sets a field that the owner's build lacks. The function has
@@ -44,6 +44,9 @@ type Result[R any] struct {
 // f is called concurrently. Its context has the caller's deadline, trace and baggage, but no other values, and selects
 // the value of a [State]. It is canceled when the caller leaves, or as that of a handler of [Route] is. The token
 // fences a database; see [RunOnPrimary]. A node with Options.ForwardOnly may pass a nil f.
+//
+// f may call other functions. If every item calls its own function again, give the inner calls another one, or a move
+// may never find it idle.
 //
 // The cluster treats a function as a route: they share their names and options, and appear together in the status.
 func NewFunc[T, R any](

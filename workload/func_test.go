@@ -337,7 +337,7 @@ func TestFunc_CountsAsLoadAndInTheMetrics(t *testing.T) {
 		}
 		rules, err := os.ReadFile("../deploy/monitoring/alerts.yml")
 		must(t, err)
-		for _, name := range regexp.MustCompile(`clusterkit_route_\w+`).FindAllString(string(rules), -1) {
+		for _, name := range regexp.MustCompile(`clusterkit_(route|state)_\w+`).FindAllString(string(rules), -1) {
 			if !strings.Contains(metrics, name+"{") {
 				t.Errorf("an alert uses %s, which does not exist", name)
 			}

@@ -91,7 +91,7 @@ func (m *meter) addSample(ctx context.Context, _ clusterkit.FencingToken, s samp
 	case "error":
 		return 0, fmt.Errorf("add %s: %w", s.Key, errRejected)
 	case "unavailable":
-		return 0, fmt.Errorf("call another function: %w", clusterkit.ErrUnavailable)
+		return 0, fmt.Errorf("call another function: %w", errors.Join(clusterkit.ErrUnavailable, clusterkit.ErrInvalid))
 	case "panic":
 		panic("a bug")
 	}

@@ -63,8 +63,9 @@ type State[T any] struct{ store *state.Store[T] }
 // they keep failing.
 //
 // A stopping node needs the time to finish one Save, and to save and send all its partitions. Stop allows 4.5 s, so use
-// Run or Shutdown for large states. If the time ends first, or Save fails, the stop returns an error, and the successor
-// continues from its checkpoint. It logs an error, and counts that in clusterkit_state_losses_total.
+// Run or Shutdown for large states. If the time ends first, or Save fails or hangs, the successor continues from its
+// checkpoint. So it does if the cluster replaces a running primary that reaches no follower. It then logs an error, and
+// counts that in clusterkit_state_losses_total, which fires the alert ClusterKitDataLost.
 //
 // If no copy is left, the partition starts empty. The node then calls StateOptions.OnLoss, and reports it in the same
 // way. That also happens after a graceful stop if no other node could take the partition.
@@ -72,6 +73,9 @@ type State[T any] struct{ store *state.Store[T] }
 // If states are the program's only stores, the node has StorageVolatile, whatever Options.Storage says. Next to tables
 // or hooks, they count as a store of the program's own, and no backup has them. With a replication factor of 1, a
 // stopping node then copies all its data to another one.
+//
+// A build without any store does not become ready next to nodes that have a state. To remove the last state, or to roll
+// back to such a build, stop all nodes, or deploy an empty OnTransition hook first.
 func NewState[T any](node *clusterkit.ClusterKit, name string, options StateOptions[T]) *State[T] {
 	if err := options.validate(name); err != nil {
 		panic(fmt.Errorf("%w: state %q: %w", topology.ErrInvalid, name, err))
@@ -113,8 +117,9 @@ func (o *StateOptions[T]) validate(name string) error {
 // If it calls a function, a route or a table, a split that begins at that moment fails.
 //
 // ctx selects the partition. It is or derives from the context of a function, a query, a routed request or a job.
-// Update returns ErrInvalid for any other context, and ErrNotPrimary if that work has lost its partition. A job that
-// a planned move has canceled can still use the value until it returns.
+// Update returns ErrInvalid for any other context, and ErrNotPrimary if that work has lost its partition. It returns the
+// error of ctx if that ends a wait for another call or for Save. After any of these, f has not run. A job that a planned
+// move has canceled can still use the value, with context.WithoutCancel.
 func (s *State[T]) Update(ctx context.Context, f func(value T) error) error {
 	return s.store.Access(ctx, true, f)
 }

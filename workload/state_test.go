@@ -9,6 +9,7 @@ import (
 	"io"
 	"net/http"
 	"net/http/httptest"
+	"slices"
 	"strings"
 	"sync/atomic"
 	"testing"
@@ -577,13 +578,96 @@ func TestState_TellsOfAStopThatCouldNotHandItOver(t *testing.T) {
 					t.Errorf("Stop has returned %v", err)
 				}
 				c.read(0, question{})
-				const none = `clusterkit_state_losses_total{state="sums"} 0`
-				isTold := !strings.Contains(c.get(0, "/metrics"), none) || !strings.Contains(c.get(2, "/metrics"), none)
-				if isTold != savingFails {
+				if isTold := c.isLossCounted(); isTold != savingFails {
 					t.Errorf("the metrics show a loss: %v, want %v", isTold, savingFails)
 				}
 				isBroken.Store(false)
 			})
 		})
 	}
+}
+
+// isLossCounted reports whether the metrics of a running node show a loss.
+func (c *meters) isLossCounted() bool {
+	return slices.ContainsFunc(c.Running(), func(i int) bool {
+		return c.App(i) != nil && !strings.Contains(c.get(i, "/metrics"), `clusterkit_state_losses_total{state="sums"} 0`)
+	})
+}
+
+func TestState_ReachesASuccessorThroughAnotherFollower(t *testing.T) {
+	inBubble(t, func(t *testing.T) {
+		c := newChangedMeters(t, 3, func(o *workload.StateOptions[sums]) { o.Interval = time.Hour })
+		key := c.keyOf(1)
+		c.push(0, []sample{{Key: key, Value: 1}})
+		p, err := c.Node(0).GetPartition(key)
+		must(t, err)
+		c.Cut(1, 2)
+		c.Cut(2, 1)
+		ctx, cancel := context.WithTimeout(t.Context(), 10*time.Second)
+		defer cancel()
+		must(t, c.Node(0).Admin().MovePartition(ctx, p.ID, "node-1", "node-2"))
+		for c.ownerOf(key) == 1 && ctx.Err() == nil {
+			time.Sleep(10 * time.Millisecond)
+		}
+		if sum, err := c.App(0).add.Call(ctx, sample{Key: key}); sum != 1 || err != nil || c.isLossCounted() {
+			t.Errorf("the call has returned %d, %v, want 1 and no loss", sum, err)
+		}
+		c.Heal()
+	})
+}
+
+func TestState_ReportsASaveThatHangsAndWhatItsSuccessorLacks(t *testing.T) {
+	inBubble(t, func(t *testing.T) {
+		c := newMeters(t, 3)
+		var hangs atomic.Bool
+		release := make(chan struct{})
+		c.change = func(o *workload.StateOptions[sums]) {
+			save := o.Save
+			o.Save = func(s sums, w io.Writer) error {
+				if hangs.Load() {
+					<-release
+				}
+				return save(s, w)
+			}
+		}
+		c.rollOut(2)
+		c.WaitHealthy()
+		defer close(release)
+		key := c.keyOf(2)
+		c.push(0, oneEach())
+		hangs.Store(true)
+		time.Sleep(20 * time.Second)
+		if problems := fmt.Sprint(c.Node(0).Health().Problems); !strings.Contains(problems, "has not returned") {
+			t.Errorf("the problems are %q, want the Save", problems)
+		}
+		time.Sleep(3 * time.Minute)
+		ctx, cancel := context.WithTimeout(t.Context(), time.Second)
+		defer cancel()
+		if _, err := c.App(0).add.Call(ctx, sample{Key: key}); err != nil || !c.isLossCounted() {
+			t.Errorf("the call has returned %v, want another owner, which has counted a loss", err)
+		}
+	})
+}
+
+func TestState_TellsOfALossToABuildThatLacksIt(t *testing.T) {
+	inBubble(t, func(t *testing.T) {
+		hasState := true
+		c := &meters{t: t}
+		c.Cluster = clustertest.NewCluster(t, 3, func(node *clusterkit.ClusterKit) *meter {
+			node.OnTransition(func(context.Context, clusterkit.Transition) error { return nil })
+			if hasState {
+				return newMeter(node, nil)
+			}
+			return nil
+		}, clustertest.Volatile, withConfig(func(c *clusterkit.Config) { c.ReplicationFactor = 2 }))
+		c.push(0, oneEach())
+		hasState = false
+		c.rollOut(1, 2)
+		c.WaitHealthy()
+		hasState = true
+		c.rollOut(1, 2)
+		if kept := len(c.read(0, question{})); kept == keyCount || c.losses() == 0 {
+			t.Errorf("%d of %d keys remain, and OnLoss was called %d times", kept, keyCount, c.losses())
+		}
+	})
 }

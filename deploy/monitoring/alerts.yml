@@ -101,11 +101,16 @@ groups:
         annotations: *problem
 
       # It fires for an hour after a loss. The second condition is for a loss at the end of a longer outage.
+      # Each process counts the losses of states itself, possibly before its first scrape.
       - alert: ClusterKitDataLost
         expr: |
           job:clusterkit_data_losses:per_partition > min_over_time(job:clusterkit_data_losses:per_partition[1h])
           or job:clusterkit_data_losses:per_partition
             > last_over_time(job:clusterkit_data_losses:per_partition[7d] offset 1h)
+          or max by (job) (
+            clusterkit_state_losses_total > min_over_time(clusterkit_state_losses_total[1h])
+              or clusterkit_state_losses_total > 0 and on (job, instance) clusterkit_uptime_seconds < 3600
+          )
         labels: {severity: critical}
         annotations:
           summary: "{{ $labels.job }}: a partition resumed from a replica that may be missing acknowledged writes"

@@ -225,6 +225,18 @@ tests:
       - {eval_time: 126m, expr: *firing, exp_samples: [{labels: '{alertname="ClusterKitDataLost"}', value: 1}]}
       - {eval_time: 190m, expr: *firing}
 
+  - name: a state is lost before the first scrape of a process, and again later
+    interval: 1m
+    input_series:
+      - {series: 'clusterkit_build_info{job="kv", instance="a"}', values: '1x200'}
+      - {series: 'clusterkit_uptime_seconds{job="kv", instance="a"}', values: '5+60x200'}
+      - {series: 'clusterkit_state_losses_total{job="kv", instance="a", state="sums"}', values: '2x99 3x100'}
+    promql_expr_test:
+      - {eval_time: 1m, expr: *firing, exp_samples: [{labels: '{alertname="ClusterKitDataLost"}', value: 1}]}
+      - {eval_time: 70m, expr: *firing}
+      - {eval_time: 101m, expr: *firing, exp_samples: [{labels: '{alertname="ClusterKitDataLost"}', value: 1}]}
+      - {eval_time: 170m, expr: *firing}
+
   - name: an old loss is followed by a split and a new node
     interval: 1m
     input_series:

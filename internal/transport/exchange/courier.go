@@ -1,6 +1,7 @@
 package exchange
 
 import (
+	"cmp"
 	"context"
 	"encoding/binary"
 	"errors"
@@ -12,6 +13,8 @@ import (
 	"sync/atomic"
 	"time"
 
+	"golang.org/x/sync/errgroup"
+
 	"github.com/skshohagmiah/clusterkit/internal/transport/pool"
 	"github.com/skshohagmiah/clusterkit/internal/transport/rpc"
 	"github.com/skshohagmiah/clusterkit/internal/util/wakeup"
@@ -22,13 +25,18 @@ const (
 	PieceBytes = 1 << 20
 	// MaxHandlers is how many requests of other nodes a Courier serves concurrently.
 	MaxHandlers = 16 << 10
+	// stripes is the number of offers among which a message's pieces are dealt. The other node takes from all of them
+	// concurrently, so that each round trip carries several.
+	stripes = 8
+	// maxPieces limits a message to a terabyte.
+	maxPieces = 1 << 20
 	// offerTimeout is how long a Courier keeps the rest of a message while the other node does not ask for it.
 	offerTimeout = 30 * time.Second
 )
 
 // A frame has this form, in which a message has its first pieces, and offers the others:
 //
-//	kind (1) | number of offered pieces (4, little-endian) | ID of the offer (8) | bytes
+//	kind (1) | number of offered pieces (4, little-endian) | ID of the first offer (8) | bytes
 //
 // The response to kindTake is only the piece, or empty if the offer has ended.
 const frameHeaderBytes = 13
@@ -82,11 +90,13 @@ func NewCourier(peers *pool.Pool, protocol string) *Courier {
 func (c *Courier) Call(ctx context.Context, nodeID string, lane int, request Message) (Message, error) {
 	buffer, _ := c.frames.Get().(*[]byte)
 	defer c.frames.Put(buffer)
-	frame, offer, _ := c.pack((*buffer)[:0], request)
+	frame, offers := c.pack((*buffer)[:0], request)
 	*buffer = frame
-	if offer != 0 {
-		defer c.offers.Withdraw(offer)
-	}
+	defer func() {
+		for _, offer := range offers {
+			c.offers.Withdraw(offer.id)
+		}
+	}()
 	frame, err := Call(ctx, c.conns, nodeID, lane, frame)
 	switch {
 	case err != nil:
@@ -136,9 +146,10 @@ func (c *Courier) handle(lifetime context.Context, request *rpc.Request, caller 
 			return
 		}
 		handler(ctx, message, func(response Message) {
-			frame, _, taken := c.pack(nil, response)
-			if request.Respond(frame); taken != nil {
-				wakeup.Wait(lifetime, taken)
+			frame, offers := c.pack(nil, response)
+			request.Respond(frame)
+			for _, offer := range offers {
+				wakeup.Wait(lifetime, offer.ended)
 			}
 		})
 	})
@@ -164,23 +175,30 @@ func (c *Courier) take(offer uint64) (piece []byte) {
 	return piece
 }
 
-// pack appends a frame with the first pieces of m to b. If there are others, it also returns the ID of their offer, and
-// the result of Offers.Add.
-func (c *Courier) pack(b []byte, m Message) (frame []byte, offer uint64, ended <-chan struct{}) {
+// pack appends a frame with the first pieces of m to b, and offers the others.
+func (c *Courier) pack(b []byte, m Message) (frame []byte, offers []pendingOffer) {
 	inline, size := 0, 0
 	for ; inline < len(m) && (inline == 0 || size+len(m[inline]) <= PieceBytes); inline++ {
 		size += len(m[inline])
 	}
-	if inline < len(m) {
-		// A restarted node must not serve the ID of its earlier process.
-		offer = rand.Uint64() | 1 //#nosec G404 -- only authenticated nodes can ask for an offer
-		ended = c.offers.Add(offer, m[inline:]...)
+	// A restarted node must not serve the ID of its earlier process.
+	first := rand.Uint64() //#nosec G404 -- only authenticated nodes can ask for an offer
+	for i, piece := range m[inline:] {
+		id := first + uint64(i%stripes) //#nosec G115 -- not negative
+		if ended := c.offers.Add(id, piece); i < stripes {
+			offers = append(offers, pendingOffer{id: id, ended: ended})
+		}
 	}
-	frame = appendHeader(slices.Grow(b, frameHeaderBytes+size), kindMessage, len(m)-inline, offer)
+	frame = appendHeader(slices.Grow(b, frameHeaderBytes+size), kindMessage, len(m)-inline, first)
 	for _, piece := range m[:inline] {
 		frame = append(frame, piece...)
 	}
-	return frame, offer, ended
+	return frame, offers
+}
+
+type pendingOffer struct {
+	id    uint64
+	ended <-chan struct{}
 }
 
 // unpack returns the message that a frame of another node begins. It has at least one piece, which may be empty.
@@ -188,24 +206,31 @@ func (c *Courier) unpack(ctx context.Context, nodeID string, lane int, frame []b
 	if len(frame) < frameHeaderBytes || frame[0] != kindMessage {
 		return nil, errMalformed
 	}
-	m := Message{frame[frameHeaderBytes:]}
-	offered := binary.LittleEndian.Uint32(frame[1:])
-	if offered == 0 {
+	offered, first := int(binary.LittleEndian.Uint32(frame[1:])), binary.LittleEndian.Uint64(frame[5:])
+	if offered > maxPieces {
+		return nil, errMalformed
+	}
+	m := make(Message, 1+offered)
+	if m[0] = frame[frameHeaderBytes:]; offered == 0 {
 		return m, nil
 	}
-	take := appendHeader(nil, kindTake, 0, binary.LittleEndian.Uint64(frame[5:]))
-	for range offered {
-		piece, err := Call(ctx, c.conns, nodeID, lane, take)
-		if err != nil {
-			// The error must not match rpc.ErrNotSent, which would deny that the request has arrived.
-			return nil, errors.New("take the rest of a message: " + err.Error())
-		}
-		if len(piece) == 0 {
-			return nil, errOfferEnded
-		}
-		m = append(m, piece)
+	taking, ctx := errgroup.WithContext(ctx)
+	for stripe := range min(offered, stripes) {
+		taking.Go(func() (err error) {
+			take := appendHeader(nil, kindTake, 0, first+uint64(stripe)) //#nosec G115 -- not negative
+			for i := 1 + stripe; i < len(m); i += stripes {
+				if m[i], err = Call(ctx, c.conns, nodeID, lane, take); err != nil || len(m[i]) == 0 {
+					return cmp.Or(err, errOfferEnded)
+				}
+			}
+			_, _ = Call(ctx, c.conns, nodeID, lane, take) // This ends the offer, which would otherwise expire.
+			return nil
+		})
 	}
-	_, _ = Call(ctx, c.conns, nodeID, lane, take) // This ends the offer, which would otherwise expire.
+	if err := taking.Wait(); err != nil {
+		// The error must not match rpc.ErrNotSent, which would deny that the request has arrived.
+		return nil, errors.New("take the rest of a message: " + err.Error())
+	}
 	return m, nil
 }
 

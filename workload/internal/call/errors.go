@@ -4,7 +4,7 @@ import (
 	"errors"
 	"slices"
 
-	"github.com/skshohagmiah/clusterkit/internal/topology"
+	"github.com/skshohagmiah/clusterkit/internal/outcome"
 )
 
 const (
@@ -34,7 +34,7 @@ func (e functionError) Error() string { return e[0] }
 // Is compares texts, so that a sentinel error needs no registration. The function has run, so it hides any error that
 // says otherwise, such as the ErrUnavailable of a call that the function has made itself.
 func (e functionError) Is(target error) bool {
-	if errors.Is(target, topology.ErrUnavailable) || errors.Is(target, topology.ErrNotPrimary) {
+	if outcome.IsCertain(target) {
 		return false
 	}
 	return slices.Contains(e, shorten(target.Error()))

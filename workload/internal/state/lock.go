@@ -21,10 +21,10 @@ type lock struct{ weights *semaphore.Weighted }
 
 func newLock() lock { return lock{semaphore.NewWeighted(exclusive)} }
 
-func (l lock) Lock()    { l.acquire(exclusive) }
-func (l lock) Unlock()  { l.weights.Release(exclusive) }
-func (l lock) RLock()   { l.acquire(1) }
-func (l lock) RUnlock() { l.weights.Release(1) }
+func (l lock) Lock()    { _ = l.acquire(context.Background(), exclusive) }
+func (l lock) Unlock()  { l.release(exclusive) }
+func (l lock) RLock()   { _ = l.acquire(context.Background(), 1) }
+func (l lock) RUnlock() { l.release(1) }
 
 // awaitIdle returns nil once all who have held the lock before the call have released it.
 func (l lock) awaitIdle(ctx context.Context) error {
@@ -35,12 +35,15 @@ func (l lock) awaitIdle(ctx context.Context) error {
 	return nil
 }
 
-func (l lock) acquire(weight int64) {
+// acquire takes a free lock even if ctx is done. It fails only with that context.
+func (l lock) acquire(ctx context.Context, weight int64) error {
 	for range spins {
 		if l.weights.TryAcquire(weight) {
-			return
+			return nil
 		}
 		runtime.Gosched()
 	}
-	_ = l.weights.Acquire(context.Background(), weight) // It fails only with its context.
+	return l.weights.Acquire(ctx, weight)
 }
+
+func (l lock) release(weight int64) { l.weights.Release(weight) }

@@ -26,7 +26,11 @@ const (
 	startCountShift = 32
 )
 
-var errSuperseded = errors.New("another state has arrived during the promotion")
+var (
+	errSuperseded = errors.New("another state has arrived during the promotion")
+	errNoCopy     = errors.New("no copy is left, so the partition starts empty")
+	errNoHolder   = errors.New("the partition has moved to nodes whose build lacks the state")
+)
 
 // Transition is the hook for OnTransition.
 func (s *Store[T]) Transition(ctx context.Context, t hooks.Transition) error {
@@ -55,7 +59,9 @@ func (s *Store[T]) Transition(ctx context.Context, t hooks.Transition) error {
 			return s.copy(ctx, sh)
 		}
 	case topology.RoleNone:
-		sh.drop()
+		if sh.drop(len(s.holders(sh.index, anyReplica)) > 0) {
+			s.noteLoss(sh.index, errNoHolder)
+		}
 	case topology.RoleLeaving, topology.RoleOut: // The shard may become the last copy.
 	}
 	return nil
@@ -79,12 +85,10 @@ func (s *Store[T]) promote(ctx context.Context, sh *shard[T], epoch uint64) erro
 }
 
 // open loads the newest checkpoint that a replica has, or creates a value if there is none.
-func (s *Store[T]) open(ctx context.Context, sh *shard[T], epoch uint64, partitions int) error {
-	var lostChanges error
+func (s *Store[T]) open(ctx context.Context, sh *shard[T], epoch uint64, partitions int) (err error) {
+	var withheld map[string]error
 	if own, _ := sh.describe(); !own.precedes(epoch) {
-		if err := s.fetchNewest(ctx, sh); errors.Is(err, errCannotSave) {
-			lostChanges = err // It never may, and the partition must serve again.
-		} else if err != nil {
+		if withheld, err = s.fetchNewest(ctx, sh); err != nil {
 			return err
 		}
 	}
@@ -92,54 +96,26 @@ func (s *Store[T]) open(ctx context.Context, sh *shard[T], epoch uint64, partiti
 	if err != nil {
 		return err
 	}
+	c = cmp.Or(c, new(checkpoint))
 	value, err := s.load(c, sh.index, partitions)
 	if s.noteReadable(sh.index, err); err != nil {
 		return err
 	}
-	var loaded version
-	if c != nil {
-		loaded = c.version
-		sh.expectedBytes.Store(c.bytes())
-		lostChanges = cmp.Or(lostChanges, s.checkHandover(c))
-	}
-	isLost := c == nil && s.mayHaveHadState(sh.index)
-	if isLost && s.options.OnLoss != nil {
-		if err := guard.Run(func() { s.options.OnLoss(sh.index, value) }); err != nil {
-			return fmt.Errorf("state %q: OnLoss: %w", s.name, err)
+	loss := c.missedChanges(s.config.Ownership.Topology(), epoch, withheld)
+	if c.version == lost || (c.version == version{} && s.mayHaveHadState(sh.index)) {
+		loss = errNoCopy
+		if s.options.OnLoss != nil {
+			if err := guard.Run(func() { s.options.OnLoss(sh.index, value) }); err != nil {
+				return fmt.Errorf("state %q: OnLoss: %w", s.name, err)
+			}
 		}
 	}
-	sh.mu.Lock()
-	isCurrent := sh.version == loaded && loaded.epoch <= epoch && ctx.Err() == nil
-	if isCurrent {
-		next := version{epoch: epoch}
-		if loaded.epoch == epoch {
-			next.changes = loaded.changes + 1
-		}
-		sh.setValue(value, summary{version: next, partitions: partitions, primary: xxhash.Sum64String(s.config.NodeID)}, true)
-	}
-	sh.mu.Unlock()
-	switch id := topology.PartitionID(sh.index); {
-	case !isCurrent:
+	opened := summary{version: version{epoch: epoch}, partitions: partitions, primary: xxhash.Sum64String(s.config.NodeID)}
+	if ctx.Err() != nil || !sh.open(value, opened, c) {
 		return errSuperseded
-	case isLost:
-		s.losses.Add(1)
-		s.config.Logger.Error("no copy of a state is left, so it starts empty", "state", s.name, "partition", id)
-	case lostChanges != nil:
-		s.losses.Add(1)
-		s.config.Logger.Error("a state continues from its last checkpoint, and may have lost later changes",
-			"state", s.name, "partition", id, "error", lostChanges)
 	}
-	return nil
-}
-
-// checkHandover returns an error if the primary of a checkpoint has stopped gracefully without sending its last one.
-// The cluster reports a crash, but takes such a stop for harmless.
-func (s *Store[T]) checkHandover(c *checkpoint) error {
-	for _, n := range s.config.Ownership.Topology().Nodes {
-		hasStopped := n.State == topology.NodeDown && n.Reason == topology.DownStopped
-		if hasStopped && !c.isClosed && xxhash.Sum64String(n.ID) == c.primary {
-			return fmt.Errorf("%s has stopped before it could hand the state over: check its Save, or give it more time", n.ID)
-		}
+	if loss != nil {
+		s.noteLoss(sh.index, loss)
 	}
 	return nil
 }
@@ -153,14 +129,14 @@ func (s *Store[T]) mayHaveHadState(index int) bool {
 }
 
 // fetchNewest gives a shard the newest state that the running replicas have. It fails if one may have the only copy,
-// and does not respond.
-func (s *Store[T]) fetchNewest(ctx context.Context, sh *shard[T]) error {
+// and does not respond. Otherwise it returns the errors of the nodes whose states it could not get, by ID.
+func (s *Store[T]) fetchNewest(ctx context.Context, sh *shard[T]) (withheld map[string]error, _ error) {
 	type answer struct {
 		node string
 		summary
 		err error
 	}
-	holders := s.holders(sh.index, func(*topology.Replica) bool { return true })
+	holders := s.holders(sh.index, anyReplica)
 	answers := make([]answer, len(holders))
 	askCtx, cancel := context.WithTimeout(ctx, describeTimeout)
 	defer cancel()
@@ -174,23 +150,24 @@ func (s *Store[T]) fetchNewest(ctx context.Context, sh *shard[T]) error {
 		})
 	}
 	asking.Wait()
-	var silence, cannotSave error
+	withheld = make(map[string]error)
+	var silence error
 	slices.SortFunc(answers, func(a, b answer) int { return b.version.compare(a.version) })
 	for _, a := range answers {
-		silence = cmp.Or(silence, a.err)
+		withheld[a.node], silence = a.err, cmp.Or(silence, a.err)
 		if own, _ := sh.describe(); !a.version.isNewer(own.version) {
 			continue
 		}
 		if err := s.fetch(ctx, sh, a.node); errors.Is(err, errCannotSave) {
-			cannotSave = err
+			withheld[a.node] = err // It never may, and the partition must serve again.
 		} else if err != nil {
-			return err
+			return nil, err
 		}
 	}
-	if own, _ := sh.describe(); silence != nil && !own.version.isNewer(blank) {
-		return silence
+	if own, _ := sh.describe(); !own.version.isReal() {
+		return withheld, silence
 	}
-	return cannotSave
+	return withheld, nil
 }
 
 // fetch gives a shard the state of another node, if that has a newer one.
@@ -213,6 +190,8 @@ func (s *Store[T]) holders(index int, match func(*topology.Replica) bool) (nodes
 	return nodes
 }
 
+func anyReplica(*topology.Replica) bool { return true }
+
 // copy fetches the state for a new replica. It fails unless this build can use the state, so that
 // a rollout of one that cannot halts while the other nodes still have it.
 func (s *Store[T]) copy(ctx context.Context, sh *shard[T]) error {
@@ -222,10 +201,14 @@ func (s *Store[T]) copy(ctx context.Context, sh *shard[T]) error {
 			return err
 		}
 	} else {
-		if err := s.fetchNewest(ctx, sh); err != nil {
+		if _, err := s.fetchNewest(ctx, sh); err != nil {
 			return err
 		}
-		s.accept(sh, &checkpoint{summary: summary{version: blank, partitions: len(t.Partitions)}})
+		none := blank
+		if s.ranBefore {
+			none = lost
+		}
+		s.accept(sh, &checkpoint{summary: summary{version: none}})
 	}
 	_, c := sh.describe()
 	if c == nil {
@@ -257,31 +240,40 @@ func (s *Store[T]) fetchFromPrimary(ctx context.Context, sh *shard[T], primary s
 	return fmt.Errorf("state %q: the primary %s has not opened it yet", s.name, primary)
 }
 
-// handOver sends the state of a closed shard to the successor. If there is none yet, or that lacks the state, it tries
-// all followers.
+// handOver sends the state of a closed shard to the successor. If there is none yet, or that lacks the state or cannot
+// be reached, it tries the other followers, which a new primary asks.
 func (s *Store[T]) handOver(ctx context.Context, sh *shard[T], t hooks.Transition) error {
 	move := s.config.Ownership.Topology().Partitions[sh.index].Move
-	isPlanned := move.HasRevoked() && move.Session == t.Session
-	targets := s.holders(sh.index, func(r *topology.Replica) bool { return isPlanned && r.Node == move.To })
-	hasSuccessor := len(targets) > 0
-	if !hasSuccessor {
-		targets = s.holders(sh.index, (*topology.Replica).TakesWrites)
+	isSuccessor := func(r *topology.Replica) bool {
+		return move.HasRevoked() && move.Session == t.Session && r.Node == move.To
 	}
-	if len(targets) == 0 {
+	successors := s.holders(sh.index, isSuccessor)
+	others := s.holders(sh.index, func(r *topology.Replica) bool { return r.TakesWrites() && !isSuccessor(r) })
+	if len(successors)+len(others) == 0 {
 		return nil
 	}
 	c, err := s.snapshot(ctx, sh)
 	if c != nil {
-		errs := make([]error, len(targets))
-		var sending sync.WaitGroup
-		for i, n := range targets {
-			sending.Go(func() { _, errs[i] = s.ask(ctx, n.ID, kindStore, sh.index, c) })
+		if err = s.sendToAny(ctx, successors, sh.index, c); err != nil && s.sendToAny(ctx, others, sh.index, c) == nil {
+			return nil
 		}
-		sending.Wait()
-		err = errors.Join(errs...)
 	}
-	if !hasSuccessor {
+	if len(successors) == 0 {
 		return nil // This node keeps the state, and a later primary asks for it.
 	}
 	return err
+}
+
+// sendToAny sends a checkpoint to several nodes concurrently. It returns nil if at least one has it afterwards.
+func (s *Store[T]) sendToAny(ctx context.Context, nodes []*topology.Node, index int, c *checkpoint) error {
+	errs := make([]error, len(nodes))
+	var sending sync.WaitGroup
+	for i, n := range nodes {
+		sending.Go(func() { _, errs[i] = s.ask(ctx, n.ID, kindStore, index, c) })
+	}
+	sending.Wait()
+	if slices.Contains(errs, nil) {
+		return nil
+	}
+	return cmp.Or(errors.Join(errs...), errNoCopy)
 }

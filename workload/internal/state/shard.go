@@ -1,7 +1,6 @@
 package state
 
 import (
-	"cmp"
 	"context"
 	"fmt"
 	"sync/atomic"
@@ -11,50 +10,6 @@ import (
 )
 
 var errClosed = fmt.Errorf("%w: the state has moved on: return from the work", topology.ErrNotPrimary)
-
-// version orders the states of a partition. The zero value means that there is none.
-type version struct {
-	// epoch is that of the last primary of the state. changes counts what that primary has done with it.
-	epoch, changes uint64
-}
-
-// blank is the version of a state that is known never to have existed, as in a rollout that adds it to the program.
-var blank = version{changes: 1}
-
-func (v version) compare(other version) int {
-	return cmp.Or(cmp.Compare(v.epoch, other.epoch), cmp.Compare(v.changes, other.changes))
-}
-
-func (v version) isNewer(other version) bool { return v.compare(other) > 0 }
-
-// summary describes what a node has of a partition.
-type summary struct {
-	version version
-	// isFinal means that the state has every change that its epoch has made, or ever will.
-	isFinal bool
-	// isClosed means that the state's primary had closed it. Unless it is final too, the epoch may have resumed.
-	isClosed bool
-	// primary is the hash of the ID of that primary.
-	primary uint64
-	// partitions is the number of partitions to which the state belongs. It may have doubled since.
-	partitions int
-}
-
-// precedes reports whether no replica can have a newer state from before an epoch.
-func (s summary) precedes(epoch uint64) bool { return s.isFinal && s.version.epoch+1 == epoch }
-
-// checkpoint is the saved form of a value. It is immutable.
-type checkpoint struct {
-	summary
-	pieces [][]byte
-}
-
-func (c *checkpoint) bytes() (size int64) {
-	for _, piece := range c.pieces {
-		size += int64(len(piece))
-	}
-	return size
-}
 
 // shard is what a node has of one partition: a value, a checkpoint, or nothing.
 type shard[T any] struct {
@@ -92,15 +47,18 @@ const (
 	obstacleSplit           // the shard belongs to more partitions than the caller has assumed
 )
 
-// access calls f, unless it returns an obstacle or errClosed.
-func (sh *shard[T]) access(held *hold.Hold, partitions int, changes bool, f func(T) error) (obstacle, error) {
+// access calls f, unless it returns an obstacle or an error of its own.
+func (sh *shard[T]) access(
+	ctx context.Context, held *hold.Hold, partitions int, changes bool, f func(T) error,
+) (obstacle, error) {
+	weight := int64(1)
 	if changes {
-		sh.mu.Lock()
-		defer sh.mu.Unlock()
-	} else {
-		sh.mu.RLock()
-		defer sh.mu.RUnlock()
+		weight = exclusive
 	}
+	if err := sh.mu.acquire(ctx, weight); err != nil {
+		return obstacleNone, err
+	}
+	defer sh.mu.release(weight)
 	// A successor asks for the version only once this node knows of it, so it misses no change that passes here.
 	switch {
 	case !sh.isOpen || !held.Survives():
@@ -187,6 +145,22 @@ func (sh *shard[T]) setValue(value T, s summary, isOpen bool) {
 	sh.savedBytes.Store(0)
 }
 
+// open replaces the content of the shard with a value that the application may use. It returns false unless that
+// content is still the checkpoint from which the value was loaded.
+func (sh *shard[T]) open(value T, s summary, loaded *checkpoint) bool {
+	sh.mu.Lock()
+	defer sh.mu.Unlock()
+	if sh.version != loaded.version || sh.version.epoch > s.version.epoch {
+		return false
+	}
+	if sh.version.epoch == s.version.epoch {
+		s.version.changes = sh.version.changes + 1
+	}
+	sh.setValue(value, s, true)
+	sh.expectedBytes.Store(loaded.bytes())
+	return true
+}
+
 // close refuses further changes. isFinal says that the epoch cannot resume.
 func (sh *shard[T]) close(epoch uint64, isFinal bool) {
 	sh.mu.Lock()
@@ -214,9 +188,13 @@ func (sh *shard[T]) resume(epoch uint64, partitions int) bool {
 	return true
 }
 
-// drop frees the content of the shard.
-func (sh *shard[T]) drop() {
+// drop frees the content of the shard. Unless others have a copy, it keeps the fact of the loss, and returns true.
+func (sh *shard[T]) drop(othersHaveCopy bool) (isLost bool) {
 	sh.mu.Lock()
 	defer sh.mu.Unlock()
-	sh.setCheckpoint(nil)
+	isLost = !othersHaveCopy && sh.version.isReal()
+	if sh.setCheckpoint(nil); isLost {
+		sh.setCheckpoint(&checkpoint{summary: summary{version: lost}})
+	}
+	return isLost
 }

@@ -13,6 +13,16 @@ import (
 	"github.com/skshohagmiah/clusterkit/internal/topology"
 )
 
+// hangTime is how long a checkpoint may wait for the application before that is a problem.
+const hangTime = 10 * time.Second
+
+// rounds describes the periodic checkpoints of one partition.
+type rounds struct {
+	failures.Run
+	// waitingSince is when the current one began to wait for Update or Save, or zero.
+	waitingSince time.Time
+}
+
 // Workload returns what the node's record lists for the state.
 func (s *Store[T]) Workload() topology.Workload { return s.workload }
 
@@ -27,15 +37,47 @@ func (s *Store[T]) Stats() ckhttp.WorkloadStats {
 func (s *Store[T]) Problem() (topology.ServiceProblem, bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	return failures.JobProblem(time.Now(), s.config.NodeID, s.workload, s.rounds)
+	runs, hanging := make(map[int]*failures.Run), []int(nil)
+	for index, r := range s.rounds {
+		if !r.waitingSince.IsZero() && time.Since(r.waitingSince) >= hangTime {
+			hanging = append(hanging, index)
+		} else {
+			runs[index] = &r.Run
+		}
+	}
+	problem, _ := failures.JobProblem(time.Now(), s.config.NodeID, s.workload, runs)
+	if len(hanging) > 0 {
+		problem.Partition, problem.Partitions = slices.Min(hanging), problem.Partitions+len(hanging)
+		problem.Failures += uint64(len(hanging))
+		problem.Error = fmt.Sprintf("Save or the function of an Update has not returned within %v", hangTime)
+	}
+	return problem, problem.Partitions > 0
+}
+
+// noteWait records that a checkpoint waits for the application, until the caller calls end.
+func (s *Store[T]) noteWait(r *rounds) (end func()) {
+	set := func(since time.Time) {
+		s.mu.Lock()
+		defer s.mu.Unlock()
+		r.waitingSince = since
+	}
+	set(time.Now())
+	return func() { set(time.Time{}) }
+}
+
+// noteLoss tells the operator that a partition has lost its state, or more of it than a crash would.
+func (s *Store[T]) noteLoss(index int, cause error) {
+	s.losses.Add(1)
+	s.config.Logger.Error("a state may have lost changes", "kind", "data_loss", "state", s.name,
+		"partition", topology.PartitionID(index), "error", cause)
 }
 
 // noteCheckpoint adds the result of a checkpoint to those of its partition.
-func (s *Store[T]) noteCheckpoint(results *failures.Run, err error) {
+func (s *Store[T]) noteCheckpoint(results *rounds, err error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if err == nil {
-		*results = failures.Run{}
+		results.Run = failures.Run{}
 		return
 	}
 	s.failedCheckpoints.Add(1)
@@ -95,6 +137,6 @@ func (s *Store[T]) collect(out chan<- prometheus.Metric) {
 	}
 	send(prometheus.GaugeValue, "checkpoint_bytes", "Memory of the checkpoints that this node keeps as a follower.",
 		float64(bytes))
-	send(prometheus.CounterValue, "losses_total", "Partitions that this node has started empty because no copy was "+
-		"left, or from an old checkpoint because a planned handover had failed.", float64(s.losses.Load()))
+	send(prometheus.CounterValue, "losses_total", "Times that a partition has lost its state, or the changes since "+
+		"its last checkpoint although its primary had not crashed.", float64(s.losses.Load()))
 }

@@ -5,7 +5,7 @@
 // Suppose that node-1 is the primary of partition-3 in epoch 7:
 //
 //   - About once in each interval, node-1 sends a checkpoint to each follower that lacks the latest change. See
-//     checkpoints.go.
+//     sender.go.
 //   - Node-4 becomes a learner. It fetches a checkpoint, and proves that it can load and save it. Only then is it in sync.
 //   - The role moves to node-4. When the calls of node-1 have ended, it closes the value, and sends a final checkpoint.
 //     Node-4 begins epoch 8 by loading it.
@@ -32,7 +32,6 @@ import (
 
 	"github.com/puzpuzpuz/xsync/v4"
 
-	"github.com/skshohagmiah/clusterkit/hooks/failures"
 	"github.com/skshohagmiah/clusterkit/internal/attach"
 	"github.com/skshohagmiah/clusterkit/internal/topology"
 	"github.com/skshohagmiah/clusterkit/internal/transport/exchange"
@@ -75,7 +74,7 @@ type Store[T any] struct {
 
 	mu sync.Mutex
 	// rounds has the results of the checkpoints of each partition that this node serves.
-	rounds map[int]*failures.Run
+	rounds map[int]*rounds
 	// unreadable has the error of each partition whose checkpoint this build could not load or save again.
 	unreadable map[int]error
 }
@@ -86,7 +85,7 @@ func New[T any](name string, options Options[T], config Config) *Store[T] {
 	return &Store[T]{
 		name: name, workload: hold.StateJob(name), options: options, config: config,
 		courier: exchange.NewCourier(config.Node.Peers(), protocolPrefix+name), shards: xsync.NewMap[int, *shard[T]](),
-		rounds: make(map[int]*failures.Run), unreadable: make(map[int]error),
+		rounds: make(map[int]*rounds), unreadable: make(map[int]error),
 	}
 }
 
@@ -124,7 +123,7 @@ func (s *Store[T]) Access(ctx context.Context, changes bool, f func(T) error) er
 	held := scope.Hold()
 	for index, partitions := held.Token.Partition, held.PartitionCount; ; {
 		sh := s.shard(index)
-		obstacle, err := sh.access(held, partitions, changes, f)
+		obstacle, err := sh.access(ctx, held, partitions, changes, f)
 		if obstacle == obstacleNone {
 			return err
 		}

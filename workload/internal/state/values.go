@@ -43,7 +43,7 @@ func (s *Store[T]) verify(ctx context.Context, c *checkpoint, index, partitions 
 	if err != nil {
 		return err
 	}
-	if c, err = s.save(ctx, value, summary{partitions: partitions}); err != nil {
+	if c, err = s.save(ctx, value, summary{version: version{epoch: 1}, partitions: partitions}); err != nil {
 		return err
 	}
 	if _, err := s.load(c, index, partitions); err != nil {
@@ -52,10 +52,10 @@ func (s *Store[T]) verify(ctx context.Context, c *checkpoint, index, partitions 
 	return nil
 }
 
-// load returns the value of a partition from a checkpoint, which may be older than one or more splits. Without a
-// checkpoint, or with a blank one, it returns a new value.
+// load returns the value of a partition from a checkpoint, which may be older than one or more splits. If the
+// checkpoint is not real, it returns a new value.
 func (s *Store[T]) load(c *checkpoint, index, partitions int) (value T, err error) {
-	if c == nil || c.version == blank {
+	if !c.version.isReal() {
 		if err := guard.Run(func() { value = s.options.New() }); err != nil {
 			return value, fmt.Errorf("state %q: New: %w", s.name, err)
 		}

@@ -5,7 +5,6 @@ import (
 	"sync"
 	"time"
 
-	"github.com/skshohagmiah/clusterkit/hooks/failures"
 	"github.com/skshohagmiah/clusterkit/internal/topology"
 	"github.com/skshohagmiah/clusterkit/internal/util/wakeup"
 )
@@ -28,7 +27,7 @@ type follower struct {
 type sender[T any] struct {
 	store   *Store[T]
 	shard   *shard[T]
-	results *failures.Run // store.mu guards it
+	results *rounds // store.mu guards it
 
 	mu sync.Mutex
 	// delivered has the version that each follower has confirmed, and isBusy the followers that are receiving one.
@@ -43,7 +42,7 @@ type sender[T any] struct {
 // sendCheckpoints keeps the followers of a shard current, until ctx is done.
 func (s *Store[T]) sendCheckpoints(ctx context.Context, sh *shard[T]) {
 	c := &sender[T]{
-		store: s, shard: sh, results: new(failures.Run),
+		store: s, shard: sh, results: new(rounds),
 		delivered: make(map[follower]version), isBusy: make(map[follower]bool), isFailing: make(map[follower]bool),
 	}
 	s.mu.Lock()
@@ -81,7 +80,9 @@ func (c *sender[T]) lastLatency() time.Duration {
 func (c *sender[T]) startRound(ctx context.Context) (saving time.Duration) {
 	s := c.store
 	began, weight := time.Now(), c.shard.expectedBytes.Load()
+	endWait := s.noteWait(c.results)
 	current, _ := c.shard.describe()
+	endWait()
 	targets, isCrowded := c.chooseTargets(current.version, weight)
 	for len(targets) == 0 && isCrowded && wakeup.Sleep(ctx, crowdedDelay) {
 		targets, isCrowded = c.chooseTargets(current.version, weight)
@@ -89,9 +90,10 @@ func (c *sender[T]) startRound(ctx context.Context) (saving time.Duration) {
 	if len(targets) == 0 {
 		return 0
 	}
-	savingSince := time.Now()
+	savingSince, endWait := time.Now(), s.noteWait(c.results)
 	saved, saveErr := s.snapshot(ctx, c.shard) // It is nil if Save fails, or a later transition has emptied the shard.
 	saving = time.Since(savingSince)
+	endWait()
 	if saved != nil {
 		c.shard.expectedBytes.Store(saved.bytes())
 	}
