@@ -286,8 +286,9 @@ step_page() { ## the dashboard in Chromium (copy dashboard.png and failover.png 
 		sed '/^=== /d'
 }
 
-step_browser() { ## Chromium verifies nodes that use a secret; needs the packages chromium and libnss3-tools
+step_browser() { ## Chromium verifies nodes that use a secret, and reconnects to a route; needs the packages chromium and libnss3-tools
 	go test -count=1 -tags chromium -run '^TestKeysShow_Chromium' ./cmd/clusterkit
+	go test -count=1 -tags chromium -run '^TestRoute_Chromium' ./workload
 }
 
 print_help() {

@@ -18,10 +18,10 @@
 //
 // # Middleware
 //
-// The handler of a route sees the same request on every node: its URL, headers, Host, RemoteAddr, and the path values that
-// Request.Pattern names. Its context has the deadline, the OpenTelemetry span context and baggage, and the role from
-// ClusterKit.Authenticate. Request.TLS and all other values cannot travel between nodes, so the route hides them even
-// from a request that it does not forward.
+// The handler of a route sees the same request on every node: its URL, headers, Host, RemoteAddr, and the path values
+// that Request.Pattern names. Its context has the deadline, the OpenTelemetry span context and baggage, and the role
+// from ClusterKit.Authenticate. Request.TLS and all other values cannot travel between nodes, so the route hides them
+// even from a request that it does not forward.
 //
 // Put routers and middleware that set such values inside the route. Do the same with middleware that replaces the body,
 // parses a multipart form, or recovers from panics.

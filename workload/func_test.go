@@ -61,7 +61,8 @@ func TestFunc_EachItemHasItsOwnOutcomeOnEveryNode(t *testing.T) {
 				got = append(got, fmt.Sprint(outcomeOf(r.Err), " ", r.Value))
 			}
 			want := []string{
-				"done 1", "rejected 0", "done 3", "failed 0", "failed 0", "invalid 0", "invalid 0", "invalid 0", "done 7",
+				"done 1", "rejected 0", "done 3", "failed 0", "failed 0",
+				"invalid 0", "invalid 0", "invalid 0", "done 7",
 			}
 			if !slices.Equal(got, want) {
 				t.Errorf("owner %d: got %q, want %q", owner, got, want)
@@ -156,7 +157,9 @@ func TestFunc_ReturnsAtItsDeadline(t *testing.T) {
 func TestFunc_ASlowOwnerDelaysOnlyItsOwnItems(t *testing.T) {
 	inBubble(t, func(t *testing.T) {
 		c := newMeters(t, 4)
-		samples := []sample{{Key: c.keyOf(1), Takes: time.Minute}, {Key: c.keyOf(0)}, {Key: c.keyOf(2)}, {Key: c.keyOf(3)}}
+		samples := []sample{
+			{Key: c.keyOf(1), Takes: time.Minute}, {Key: c.keyOf(0)}, {Key: c.keyOf(2)}, {Key: c.keyOf(3)},
+		}
 		c.Kill(3) // Its item waits for the failover, but not for the slow owner.
 		time.Sleep(time.Millisecond)
 		ctx, cancel := context.WithTimeout(t.Context(), 3*time.Second)
@@ -265,7 +268,8 @@ func TestFunc_AnOwnerRefusesOnlyTheItemsThatSetAnUnknownField(t *testing.T) {
 		workload.NewFunc(c.Node(0), "echo", keyOf, echo)
 		workload.NewFunc(c.Node(0), "text", keyOf, echo)
 
-		newer := workload.NewFunc[newItem, newItem](c.Node(1), "echo", func(item newItem) string { return item.Key }, nil)
+		newKeyOf := func(item newItem) string { return item.Key }
+		newer := workload.NewFunc[newItem, newItem](c.Node(1), "echo", newKeyOf, nil)
 		var got []string
 		for _, r := range newer.CallMany(t.Context(), []newItem{
 			{Key: "a"}, {Key: "b", DryRun: true}, {Key: "c", Limit: new(0)}, {Key: "d"},
@@ -321,7 +325,9 @@ func TestFunc_CountsAsLoadAndInTheMetrics(t *testing.T) {
 	inBubble(t, func(t *testing.T) {
 		c := newMeters(t, 2)
 		own, other := c.keyOf(0), c.keyOf(1)
-		c.App(0).add.CallMany(t.Context(), []sample{{Key: own}, {Key: own}, {Key: own, Fault: "error"}, {Key: other}, {}})
+		c.App(0).add.CallMany(t.Context(), []sample{
+			{Key: own}, {Key: own}, {Key: own, Fault: "error"}, {Key: other}, {},
+		})
 		metrics := c.get(0, "/metrics")
 		for _, line := range []string{
 			`clusterkit_route_requests_total{outcome="local",route="add"} 2`,
@@ -347,7 +353,8 @@ func TestFunc_CountsAsLoadAndInTheMetrics(t *testing.T) {
 		meter.Take()
 		c.push(0, slices.Repeat([]sample{{Key: own}}, 1000))
 		load := meter.Take()
-		if costs := slices.Collect(maps.Values(load.Costs)); !slices.Equal(costs, []float64{1000}) || len(load.Keys) != 1 {
+		costs := slices.Collect(maps.Values(load.Costs))
+		if !slices.Equal(costs, []float64{1000}) || len(load.Keys) != 1 {
 			t.Errorf("the load is %+v, want 1000 calls of one key", load)
 		}
 	})
@@ -393,7 +400,8 @@ func TestQuery_OutlastsASplitAndCoversEachKeyOnce(t *testing.T) {
 						keys += len(answer)
 					}
 					if err != nil || len(answers) != want || keys != keyCount {
-						t.Errorf("got %d answers with %d keys and %v, want %d with %d", len(answers), keys, err, want, keyCount)
+						t.Errorf("got %d answers with %d keys and %v, want %d with %d",
+							len(answers), keys, err, want, keyCount)
 					}
 				})
 				time.Sleep(10 * time.Millisecond)
@@ -418,8 +426,12 @@ func TestDeclarations_PanicWithTheReason(t *testing.T) {
 		"is unexported": func(node *clusterkit.ClusterKit) {
 			workload.NewFunc[hidden, int](node, "f", func(h hidden) string { return h.secret }, nil)
 		},
-		"use a pointer": func(node *clusterkit.ClusterKit) { workload.NewState(node, "s", workload.StateOptions[int]{}) },
-		"set New, Save": func(node *clusterkit.ClusterKit) { workload.NewState(node, "s", workload.StateOptions[*int]{}) },
+		"use a pointer": func(node *clusterkit.ClusterKit) {
+			workload.NewState(node, "s", workload.StateOptions[int]{})
+		},
+		"set New, Save": func(node *clusterkit.ClusterKit) {
+			workload.NewState(node, "s", workload.StateOptions[*int]{})
+		},
 		"use 1 to 45": func(node *clusterkit.ClusterKit) {
 			workload.NewState(node, strings.Repeat("s", 46), workload.StateOptions[*int]{})
 		},
@@ -428,7 +440,8 @@ func TestDeclarations_PanicWithTheReason(t *testing.T) {
 			newMeter(node, nil)
 		},
 	} {
-		node, err := clusterkit.NewClusterKit(clusterkit.Options{NodeID: "a", HTTPAddr: "127.0.0.1:8080", DataDir: t.TempDir()})
+		options := clusterkit.Options{NodeID: "a", HTTPAddr: "127.0.0.1:8080", DataDir: t.TempDir()}
+		node, err := clusterkit.NewClusterKit(options)
 		must(t, err)
 		func() {
 			defer func() {

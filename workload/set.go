@@ -21,7 +21,8 @@ import (
 	"github.com/skshohagmiah/clusterkit/workload/internal/state"
 )
 
-// set has the routes, functions, states and jobs of one node, and implements attach.Workloads. It is safe for concurrent use.
+// set has the routes, functions, states and jobs of one node, and implements attach.Workloads. It is safe for
+// concurrent use.
 //
 // Package route serves and forwards the requests, package call the items of functions, and jobs.go runs the jobs. All
 // take a hold on their partition, so package hold decides when that work may begin and when it must end.

@@ -94,7 +94,9 @@ func NewState[T any](node *clusterkit.ClusterKit, name string, options StateOpti
 	node.OnTransition(func(ctx context.Context, t clusterkit.Transition) error {
 		return store.Transition(ctx, hooks.Transition(t))
 	})
-	node.OnSplit(func(ctx context.Context, split clusterkit.Split) error { return store.Split(ctx, hooks.Split(split)) })
+	node.OnSplit(func(ctx context.Context, split clusterkit.Split) error {
+		return store.Split(ctx, hooks.Split(split))
+	})
 	return &State[T]{store}
 }
 
@@ -117,9 +119,9 @@ func (o *StateOptions[T]) validate(name string) error {
 // If it calls a function, a route or a table, a split that begins at that moment fails.
 //
 // ctx selects the partition. It is or derives from the context of a function, a query, a routed request or a job.
-// Update returns ErrInvalid for any other context, and ErrNotPrimary if that work has lost its partition. It returns the
-// error of ctx if that ends a wait for another call or for Save. After any of these, f has not run. A job that a planned
-// move has canceled can still use the value, with context.WithoutCancel.
+// Update returns ErrInvalid for any other context, and ErrNotPrimary if that work has lost its partition. It returns
+// the error of ctx if that ends a wait for another call or for Save. After any of these, f has not run. A job that a
+// planned move has canceled can still use the value, with context.WithoutCancel.
 func (s *State[T]) Update(ctx context.Context, f func(value T) error) error {
 	return s.store.Access(ctx, true, f)
 }

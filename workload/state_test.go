@@ -108,7 +108,9 @@ func TestState_ASuccessorTakesTheNewestCheckpoint(t *testing.T) {
 	for _, stale := range []int{0, 2} { // One of them becomes the primary.
 		t.Run("", func(t *testing.T) {
 			inBubble(t, func(t *testing.T) {
-				c := newChangedMeters(t, 3, func(o *workload.StateOptions[sums]) { o.Interval = 100 * time.Millisecond })
+				c := newChangedMeters(t, 3, func(o *workload.StateOptions[sums]) {
+					o.Interval = 100 * time.Millisecond
+				})
 				own := []sample{{Key: c.keyOf(1), Value: 1}}
 				c.Cut(1, stale)
 				c.push(1, own)
@@ -143,7 +145,7 @@ func TestState_AnOldPrimaryDoesNotBringItsStateBack(t *testing.T) {
 	})
 }
 
-func TestState_SendsAnUnchangedValueOnlyToANewProcess(t *testing.T) {
+func TestState_SendsAnUnchangedValueOnlyToARestartedFollower(t *testing.T) {
 	inBubble(t, func(t *testing.T) {
 		c := newMeters(t, 3)
 		c.push(0, oneEach())
@@ -175,7 +177,8 @@ func TestState_TellsOfALossAndOnlyOfThat(t *testing.T) {
 					}
 					return newMeter(node, nil)
 				})
-				if isDurable := c.Node(0).Snapshot().Nodes[0].Storage == clusterkit.StorageDurable; isDurable != hasTable {
+				isDurable := c.Node(0).Snapshot().Nodes[0].Storage == clusterkit.StorageDurable
+				if isDurable != hasTable {
 					t.Errorf("the node is durable: %v, want %v", isDurable, hasTable)
 				}
 				c.push(0, oneEach())

@@ -35,7 +35,8 @@ func checkFlat[V any](t *testing.T) {
 		if !flat.Decode(want, &got) || !reflect.DeepEqual(got, v) {
 			t.Fatalf("Decode returned %v", got)
 		}
-		if flat.Decode(want[:rapid.IntRange(0, len(want)-1).Draw(t, "length")], &got) || flat.Decode(append(want, 0), &got) {
+		length := rapid.IntRange(0, len(want)-1).Draw(t, "length")
+		if flat.Decode(want[:length], &got) || flat.Decode(append(want, 0), &got) {
 			t.Fatal("Decode has accepted too few or too many bytes")
 		}
 		want[rapid.IntRange(0, len(want)-1).Draw(t, "position")] = rapid.Byte().Draw(t, "byte")

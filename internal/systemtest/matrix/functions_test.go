@@ -111,7 +111,7 @@ func (a functionsApp) call(ctx context.Context, key string) error {
 func (a functionsApp) send(ctx context.Context, key string) error {
 	var batch []step
 	for number := range stepsPerKey {
-		batch = append(batch, step{key, number}, step{"beside-" + key, number})
+		batch = append(batch, step{key, number}, step{"other-" + key, number})
 	}
 	var errs []error
 	for i, result := range a.work.CallMany(ctx, batch) {

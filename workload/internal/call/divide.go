@@ -30,8 +30,8 @@ type destination struct {
 	timeout time.Duration
 }
 
-// divide returns at least one batch. It keeps the order of the items within each, and replaces the items of a query that
-// stand for several partitions.
+// divide returns at least one batch. It keeps the order of the items within each, and replaces the items of a query
+// that stand for several partitions.
 func (o *observation) divide(items []*Item) (batches []batch) {
 	t := o.topology
 	switch {
@@ -56,7 +56,8 @@ func (o *observation) divide(items []*Item) (batches []batch) {
 			found := slices.IndexFunc(batches, func(b batch) bool { return b.destination == to })
 			if found < 0 {
 				share := make([]*Item, 0, min(len(items), 2*len(items)/len(t.Nodes)))
-				found, batches = len(batches), append(batches, batch{destination: to, topology: t, lane: index, items: share})
+				found = len(batches)
+				batches = append(batches, batch{destination: to, topology: t, lane: index, items: share})
 			}
 			batchOf[index] = int32(found + 1) //#nosec G115 -- about the number of nodes
 		}

@@ -18,33 +18,36 @@ func TestDestinationOf(t *testing.T) {
 		{ID: "b", Workloads: []topology.Workload{add, hold.StateJob("sums")}},
 		{ID: "c"},
 	}}
-	revoked := &topology.Move{Stage: topology.StageRevoke}
+	on := func(primary string) topology.Partition { return topology.Partition{Primary: primary} }
+	revoked := func(primary string) topology.Partition {
+		return topology.Partition{Primary: primary, Move: &topology.Move{Stage: topology.StageRevoke}}
+	}
 	const short, long = 5 * time.Second, 30 * time.Second
 	for name, test := range map[string]struct {
 		p                   topology.Partition
 		noLease, isStopping bool
 		want                destination
 	}{
-		"serving":             {p: topology.Partition{Primary: "b"}, want: destination{owner: "b", timeout: short}},
-		"undeclared":          {p: topology.Partition{Primary: "c"}, want: destination{"", errUndeclared, short}},
+		"serving":             {p: on("b"), want: destination{owner: "b", timeout: short}},
+		"undeclared":          {p: on("c"), want: destination{"", errUndeclared, short}},
 		"offline":             {want: destination{"", errNoPrimary, short}},
-		"moving":              {p: topology.Partition{Primary: "a", Move: revoked}, want: destination{"", errMoving, short}},
-		"moving with a state": {p: topology.Partition{Primary: "b", Move: revoked}, want: destination{"", errMoving, long}},
-		"no lease":            {p: topology.Partition{Primary: "b"}, noLease: true, want: destination{"", errNoLease, short}},
+		"moving":              {p: revoked("a"), want: destination{"", errMoving, short}},
+		"moving with a state": {p: revoked("b"), want: destination{"", errMoving, long}},
+		"no lease":            {p: on("b"), noLease: true, want: destination{"", errNoLease, short}},
 		"stopping": {
-			p: topology.Partition{Primary: "b"}, noLease: true, isStopping: true, want: destination{"b", nil, short},
+			p: on("b"), noLease: true, isStopping: true, want: destination{"b", nil, short},
 		},
 		"stopping with the last copy": {
-			p: topology.Partition{Primary: "a"}, noLease: true, isStopping: true, want: destination{reason: errStopping},
+			p: on("a"), noLease: true, isStopping: true, want: destination{reason: errStopping},
 		},
 	} {
 		o := observation{
 			self: "a", topology: cluster, function: add, hasLease: !test.noLease, isStopping: test.isStopping,
 			refusal: func(*topology.Topology, int) error { return nil },
 		}
-		got := o.destinationOf(&test.p)
-		if got.owner != test.want.owner || !errors.Is(got.reason, test.want.reason) || got.timeout != test.want.timeout {
-			t.Errorf("%s: got %+v, want %+v", name, got, test.want)
+		got, want := o.destinationOf(&test.p), test.want
+		if got.owner != want.owner || !errors.Is(got.reason, want.reason) || got.timeout != want.timeout {
+			t.Errorf("%s: got %+v, want %+v", name, got, want)
 		}
 	}
 }

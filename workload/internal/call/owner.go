@@ -184,7 +184,8 @@ func (g *group) runUnder(held *hold.Hold) (ran int) {
 	if ran > 0 {
 		meter.Observe(time.Since(began)/time.Duration(ran), 0)
 		g.count(g.tasks[:ran])
-		// Without a lease, a successor may have begun with an older state. The caller must not rely on the results then.
+		// Without a lease, a successor may have begun with an older state. The caller must not rely on the results
+		// then.
 		if held.AwaitLease() != nil {
 			setStatus(g.tasks[:ran], statusUnknown, errOwnerLost)
 		}

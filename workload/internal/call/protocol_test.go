@@ -16,7 +16,8 @@ func TestProtocol_RequestsComeBackEqualAndPartsAreRefused(t *testing.T) {
 			if h.partitions > 0 {
 				return &Item{Argument: question, partition: rapid.IntRange(0, h.partitions-1).Draw(t, "partition")}
 			}
-			return &Item{Key: rapid.StringN(1, -1, -1).Draw(t, "key"), Argument: rapid.SliceOf(rapid.Byte()).Draw(t, "item")}
+			key := rapid.StringN(1, -1, -1).Draw(t, "key")
+			return &Item{Key: key, Argument: rapid.SliceOf(rapid.Byte()).Draw(t, "item")}
 		}), 1, -1).Draw(t, "items")
 		request, used := appendRequest(nil, h, items)
 		var pool slicePool[task]
@@ -31,7 +32,8 @@ func TestProtocol_RequestsComeBackEqualAndPartsAreRefused(t *testing.T) {
 				t.Fatalf("task %d is %+v, want %+v", i, task, item)
 			}
 		}
-		if _, _, err := decodeRequest(request[:rapid.IntRange(0, len(request)-1).Draw(t, "length")], &pool); err == nil {
+		length := rapid.IntRange(0, len(request)-1).Draw(t, "length")
+		if _, _, err := decodeRequest(request[:length], &pool); err == nil {
 			t.Fatal("a part of the request was accepted")
 		}
 	})

@@ -49,8 +49,8 @@ type summary struct {
 func (s summary) precedes(epoch uint64) bool { return s.isFinal && s.version.epoch+1 == epoch }
 
 // missedChanges returns an error if a primary before the given epoch may have changed the state later, and has not
-// crashed. The cluster reports a crash, which loses at most an interval. withheld has the errors of the running replicas
-// whose states the new primary could not get, by node ID.
+// crashed. The cluster reports a crash, which loses at most an interval. withheld has the errors of the running
+// replicas whose states the new primary could not get, by node ID.
 func (s summary) missedChanges(t *topology.Topology, epoch uint64, withheld map[string]error) error {
 	skipsEpochs := s.version.epoch+1 < epoch // Any node may have been the primary of those.
 	for _, n := range t.Nodes {

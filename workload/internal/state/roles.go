@@ -110,7 +110,9 @@ func (s *Store[T]) open(ctx context.Context, sh *shard[T], epoch uint64, partiti
 			}
 		}
 	}
-	opened := summary{version: version{epoch: epoch}, partitions: partitions, primary: xxhash.Sum64String(s.config.NodeID)}
+	opened := summary{
+		version: version{epoch: epoch}, partitions: partitions, primary: xxhash.Sum64String(s.config.NodeID),
+	}
 	if ctx.Err() != nil || !sh.open(value, opened, c) {
 		return errSuperseded
 	}

@@ -6,17 +6,18 @@
 //
 //   - About once in each interval, node-1 sends a checkpoint to each follower that lacks the latest change. See
 //     sender.go.
-//   - Node-4 becomes a learner. It fetches a checkpoint, and proves that it can load and save it. Only then is it in sync.
+//   - Node-4 becomes a learner. It fetches a checkpoint, and proves that it can load and save it. Only then is it in
+//     sync.
 //   - The role moves to node-4. When the calls of node-1 have ended, it closes the value, and sends a final checkpoint.
 //     Node-4 begins epoch 8 by loading it.
-//   - Node-4 crashes, and node-2 begins epoch 9 without a final checkpoint. It asks all replicas for their versions, and
-//     loads the newest. See roles.go.
+//   - Node-4 crashes, and node-2 begins epoch 9 without a final checkpoint. It asks all replicas for their versions,
+//     and loads the newest. See roles.go.
 //
 // A split divides a value immediately. Both halves of a follower share its checkpoint, which is divided when it is
 // loaded.
 //
-// Invariant: the version of a shard only grows, until the node gives up its replica. A new primary raises the version to
-// its epoch before it serves, so no state of an earlier primary can replace what it has shown.
+// Invariant: the version of a shard only grows, until the node gives up its replica. A new primary raises the version
+// to its epoch before it serves, so no state of an earlier primary can replace what it has shown.
 package state
 
 import (
@@ -107,9 +108,10 @@ func (s *Store[T]) Open() (err error) {
 
 // Run serves the other nodes until ctx is done.
 func (s *Store[T]) Run(ctx context.Context) error {
-	s.courier.Serve(ctx, s.listener, func(ctx context.Context, request exchange.Message, respond func(exchange.Message)) {
+	handler := func(ctx context.Context, request exchange.Message, respond func(exchange.Message)) {
 		respond(s.serve(ctx, request))
-	})
+	}
+	s.courier.Serve(ctx, s.listener, handler)
 	return nil
 }
 
