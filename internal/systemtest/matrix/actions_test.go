@@ -144,6 +144,14 @@ func (w *world) cut(a, b int) {
 	w.cluster.Cut(b, a)
 }
 
+// delay makes all that a node sends arrive later. If that outlasts the lease, the leader takes the node for lost.
+func (w *world) delay(node int, d time.Duration) {
+	if w.minLease != 0 && w.minLease < d {
+		w.states.cutOff(w.cluster.Node(node))
+	}
+	w.cluster.Delay(node, d)
+}
+
 // resume ends all faults of the network.
 func (w *world) resume() {
 	w.t.Helper()

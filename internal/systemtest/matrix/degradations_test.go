@@ -45,7 +45,7 @@ func delayGrows(choose victims) func(*world) {
 		slow := choose(w)[0]
 		w.begin("the delay of %s grows to %v", nodeID(slow), longest)
 		for delay := step; delay <= longest; delay += step {
-			w.cluster.Delay(slow, delay)
+			w.delay(slow, delay)
 			time.Sleep(time.Second)
 		}
 		w.expectTakeoverAndReturn(slow)

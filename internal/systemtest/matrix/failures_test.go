@@ -312,9 +312,10 @@ func slowNode(w *world) {
 	w.load.interval.Store(int64(2 * busyInterval))
 	w.begin("%s pauses for %v every %v", nodeID(slow), pause, period)
 	for range 4 {
-		w.cluster.Delay(slow, pause)
+		w.delay(slow, pause)
 		w.expectDelay(leader, slow, pause)
 		w.cluster.Heal()
+		w.states.heal()
 		time.Sleep(period - pause)
 	}
 	w.load.interval.Store(int64(usualInterval))
@@ -335,7 +336,7 @@ func distantNode(w *world) {
 	w.load.interval.Store(int64(busyInterval))
 	w.begin("%s is 80 ms away", nodeID(distant))
 	const delay = 80 * time.Millisecond
-	w.cluster.Delay(distant, delay)
+	w.delay(distant, delay)
 	w.expectDelay(near, distant, delay)
 	w.pass(4 * time.Second)
 	w.excuseInterruptedRequests(delay) // The lease has grown since, so no later call may fail.

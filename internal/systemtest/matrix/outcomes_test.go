@@ -77,6 +77,7 @@ func overdueShutdown(w *world) {
 	e := w.load.entryOf(victim)
 	w.must("connect", w.inEachPartition(e, func(key string) error { return w.load.call(e, key) }))
 	w.begin("%s hears nothing, and has %v to stop", nodeID(victim), deadline)
+	w.states.cutOff(e.node)
 	for _, other := range except(w.cluster.Running(), victim) {
 		w.cluster.Cut(other, victim)
 	}
