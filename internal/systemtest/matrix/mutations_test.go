@@ -223,20 +223,20 @@ var mutations = []mutation{
 		// Either rule alone gets it the final one.
 		edits: []edit{
 			{"workload/internal/state/roles.go", "return s.handOver(ctx, sh, t)", "return nil"},
-			{"workload/internal/state/shard.go", "return s.isFinal && s.version.epoch+1 == epoch", "return true"},
+			{"workload/internal/state/checkpoint.go", "s.isFinal && s.version.epoch+1 == epoch", "true"},
 		},
 		cell: "states/rolling-restart/3-nodes", symptom: lostWrites,
 	},
 	{
 		defect: "checkpoints are far more than an interval apart",
 		edits: []edit{{
-			"workload/internal/state/checkpoints.go", "max(interval-interval/10-latency,", "max(40*interval,",
+			"workload/internal/state/sender.go", "max(interval-interval/10-latency,", "max(40*interval,",
 		}},
 		cell: "states/kill-leader/3-nodes", symptom: lostWrites,
 	},
 	{
 		defect: "a state starts empty without OnLoss",
-		edits:  []edit{{"workload/internal/state/roles.go", "isLost && s.options.OnLoss != nil", "false"}},
+		edits:  []edit{{"workload/internal/state/roles.go", "s.options.OnLoss != nil", "false"}},
 		cell:   "states/power-failure/3-nodes", symptom: "lost without a report",
 	},
 	{
