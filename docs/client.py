@@ -19,6 +19,7 @@ import hashlib
 import http.client
 import ipaddress
 import json
+import os
 import pathlib
 import random
 import secrets
@@ -157,6 +158,7 @@ def route(document, service, key):
 
 class Client:
     """Follows the topology of one cluster in three threads, until you close it. It is safe for concurrent use.
+    Each process needs its own, so a worker of gunicorn or multiprocessing creates one after the fork.
 
     seeds has the host:port of the API of some nodes. tls is an ssl.SSLContext, which may have a client certificate.
     token goes only to the API, and only over TLS or loopback, unless insecure_token is set. Requests go to the entry of
@@ -168,10 +170,12 @@ class Client:
 
     def __init__(self, seeds, *, tls=None, token=None, insecure_token=False, service="http", plain_service=False,
                  hash_tags=False, timeout=10):
-        if isinstance(seeds, str) or not seeds:
+        if isinstance(seeds, str) or not seeds or any("/" in seed for seed in seeds):
             raise ValueError('seeds is %r: pass a list such as ["10.0.0.1:8080"]' % (seeds,))
         self.document = None  # The latest topology. It is replaced, and never modified.
-        self._seeds, self._tls, self._token, self._insecure_token = list(seeds), tls, token, insecure_token
+        self._pid = os.getpid()  # The child of a fork has none of the threads, and shares the parent's connections.
+        self._seeds, self._tls, self._insecure_token = list(seeds), tls, insecure_token
+        self._token = token and token.strip()  # A file ends with a newline.
         self._service, self._service_tls, self._hash_tags = service, None if plain_service else tls, hash_tags
         self._refresh, self._closed = threading.Event(), threading.Event()
         self._changed = threading.Condition()  # It guards document and the following fields.
@@ -197,6 +201,8 @@ class Client:
 
     def close(self):
         """Closes all connections. The requests in flight raise Unknown."""
+        if self._pid != os.getpid():
+            return
         with self._changed:
             self._closed.set()
             self._refresh.set()
@@ -208,8 +214,10 @@ class Client:
         It tries again until timeout seconds have passed, but only while the request has certainly not run. It returns
         any other response as it is, including the 502 and 504 of a route, whose handler may have run.
         """
-        if not key or not isinstance(body, bytes | None):
-            raise ValueError("pass a key that is not empty, and a body of bytes or None")
+        if not key or not isinstance(key, str) or not isinstance(body, bytes | None):
+            raise ValueError("pass a str that is not empty as the key, and bytes or None as the body")
+        if self._pid != os.getpid():
+            raise RuntimeError("the client belongs to the parent process: create one after the fork")
         key = hash_tag(key) if self._hash_tags else key
         deadline, failures = time.monotonic() + timeout, 0
         while True:

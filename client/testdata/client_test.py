@@ -2,6 +2,7 @@
 import copy
 import http.server
 import json
+import os
 import pathlib
 import queue
 import socket
@@ -113,6 +114,35 @@ class ClientTest(unittest.TestCase):
         node = self.node(refuse, refuse, succeed)
         self.assertEqual(self.post(self.client(node)).body, b"done")
         self.assertEqual(len({h.client_address for h in node.posts}), 1)
+
+    @unittest.skipUnless(hasattr(os, "fork"), "the system has no fork")
+    def test_leaves_the_connections_to_the_parent_of_a_fork(self):
+        node = self.node(succeed, succeed, succeed)
+        c = self.client(node)
+        self.post(c)
+        pid = os.fork()
+        if pid == 0:
+            try:
+                self.assertRaisesRegex(RuntimeError, "after the fork", self.post, c, 1)
+                c.close()
+                os._exit(0)
+            finally:
+                os._exit(1)
+        self.assertEqual(os.waitpid(pid, 0)[1], 0)
+        self.assertEqual(self.post(c).body, b"done")
+        self.assertEqual([h.client_address for h in node.posts], [node.posts[0].client_address] * 2)
+
+    def test_accepts_a_token_as_a_file_has_it(self):
+        node = self.node()
+        node.challenge = 'Bearer realm="clusterkit"'
+        self.assertIsNotNone(self.client(node, token="secret\r\n", timeout=0).document)
+
+    def test_explains_a_wrong_seed_or_key(self):
+        node = self.node()
+        self.assertRaisesRegex(ValueError, "pass a list", client.Client, ["http://" + node.address], timeout=0)
+        c = self.client(node)
+        for key in b"key", 5:
+            self.assertRaisesRegex(ValueError, "a str", c.request, key, "POST", "/")
 
     def test_returns_a_relayed_503(self):
         node = self.node(lambda h: h.respond(503, headers={"Clusterkit-Refused": "another attempt"}), succeed)
