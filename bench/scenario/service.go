@@ -73,7 +73,7 @@ func (s *service) prepare(flags command.Flags) error {
 		return errors.New("no request has a key: put {key} into -url, -body or -header, or remove -key and -keys")
 	case s.key == "" || strings.ContainsFunc(s.key, unicode.IsControl):
 		return errors.New("-key is empty or has a control character: use a text such as series-{n}")
-	case !strings.Contains(s.key, "{n}") && (flags.IsSet("keys") || strings.Contains(s.key, "{key}")):
+	case !strings.Contains(s.key, "{n}") && (flags.IsSet("keys") || strings.Contains(s.key, "{")):
 		return errors.New("-key lacks {n}, so there would be only one key: use a text such as series-{n}")
 	case slices.ContainsFunc(s.accepted, func(status int) bool { return status < 200 || status > 599 }):
 		return errors.New("-ok has a number that is no HTTP status: use 200 to 599")
@@ -106,6 +106,7 @@ func (s *service) prepareTemplates() (err error) {
 		if err != nil {
 			return err
 		}
+		text = strings.TrimPrefix(text, "\uFEFF") // Some editors begin a file with a byte order mark.
 		headers = append(headers, strings.FieldsFunc(text, func(r rune) bool { return r == '\r' || r == '\n' })...)
 	}
 	for i, address := range s.urls {

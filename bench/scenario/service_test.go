@@ -99,7 +99,7 @@ func TestRunURL_SendsTheTemplateOverTLSPastAServerThatHangs(t *testing.T) {
 	ca, headers := filepath.Join(t.TempDir(), "ca.pem"), filepath.Join(t.TempDir(), "headers")
 	certificate := pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: sound.Certificate().Raw})
 	must(t, os.WriteFile(ca, certificate, 0o600))
-	must(t, os.WriteFile(headers, []byte("A: b\r\nX-Key: {key}\n"), 0o600))
+	must(t, os.WriteFile(headers, []byte("\uFEFFA: b\r\nX-Key: {key}\n"), 0o600))
 
 	if _, err := runInProcess(ctx, t, "-url", sound.URL); err == nil || !strings.Contains(err.Error(), "with -ca") {
 		t.Errorf("without the CA: got %v, want advice", err)
@@ -139,6 +139,9 @@ func TestRunURL_RefusesBadInput(t *testing.T) {
 		"URL -keys 5":                       "no request has a key",
 		"URL/{key} -key a -keys 5":          "lacks {n}",
 		"URL/{key} -key a-{key}":            "lacks {n}",
+		"URL/{key} -key a-{N}":              "lacks {n}",
+		"URL -body a-{n}":                   "has {n} but no {key}",
+		"URL -header A:{Key}":               "has {Key} but no {key}",
 		"URL -ok 20":                        "no HTTP status",
 		"URL -timeout 0":                    "-timeout is 0",
 		"URL -body @absent":                 "-body: open absent",

@@ -21,6 +21,8 @@ const keyPlaceholder = "{key}"
 
 var (
 	placeholder = regexp.MustCompile(`\{\w+\}`)
+	// mistypedKey matches what a user may write for keyPlaceholder. Other braces are ordinary text in a body.
+	mistypedKey = regexp.MustCompile(`(?i)\{(key|n)\}`)
 	// httpToken matches the name of a method or a header (RFC 9110, section 5.6.2).
 	httpToken = regexp.MustCompile("^[\\w!#$%&'*+.^`|~-]+$")
 )
@@ -57,6 +59,9 @@ func NewTemplate(method, address string, headers []string, body string) (*Templa
 			return nil, fmt.Errorf(`header %d is invalid: use one line of the form "Name: value"`, i+1)
 		}
 		t.header.Add(name, value)
+	}
+	if found := mistypedKey.FindString(fmt.Sprint(t.header, body)); found != "" && !t.HasKey() {
+		return nil, fmt.Errorf("the request has %s but no %s, so it would never vary: use %[2]s", found, keyPlaceholder)
 	}
 	if body != "" && t.header.Get("Content-Type") == "" {
 		t.header.Set("Content-Type", guessContentType(body))
