@@ -1,13 +1,13 @@
 // Command ingester sums samples by series, in memory. A rollout, a join or a split loses no sample. A crash loses at
-// most a second of them, and stopping all nodes loses all. It shows NewFunc, NewQuery and NewState. To run it:
+// most a second of them, and stopping all nodes loses all. It shows NewFunc, NewQuery and NewState. After "go build":
 //
-//	go build
 //	NODE_ID=node-1 DATA_DIR=data/1 HTTP_ADDR=127.0.0.1:8080 ./ingester &
 //	export JOIN_ADDR=127.0.0.1:8080
 //	NODE_ID=node-2 DATA_DIR=data/2 HTTP_ADDR=127.0.0.1:8081 APP_ADDR=127.0.0.1:9081 ./ingester &
 //	NODE_ID=node-3 DATA_DIR=data/3 HTTP_ADDR=127.0.0.1:8082 APP_ADDR=127.0.0.1:9082 ./ingester &
+//	curl -fs --retry 9 --retry-all-errors localhost:8081/ready localhost:8082/ready
 //	printf 'acme/cpu 2\nacme/disk 0.5\n' | curl --data-binary @- localhost:9081/samples
-//	curl 'localhost:9082/total?prefix=acme/' # 2.5
+//	curl localhost:9082/total/acme/ # 2.5, for the series with the prefix acme/
 package main
 
 import (
@@ -115,8 +115,8 @@ func newHandler(ck *clusterkit.ClusterKit) http.Handler {
 			http.Error(w, strings.Join(failures, "\n"), http.StatusFailedDependency)
 		}
 	})
-	mux.HandleFunc("GET /total", func(w http.ResponseWriter, r *http.Request) {
-		subtotals, err := subtotal.AskAll(r.Context(), r.FormValue("prefix"))
+	mux.HandleFunc("GET /total/{prefix...}", func(w http.ResponseWriter, r *http.Request) {
+		subtotals, err := subtotal.AskAll(r.Context(), r.PathValue("prefix"))
 		if err != nil { // It names the missing partitions.
 			http.Error(w, err.Error(), http.StatusServiceUnavailable)
 			return

@@ -59,7 +59,7 @@ func (s *service) post(body io.Reader) *httptest.ResponseRecorder {
 
 func (s *service) total(prefix string) string {
 	s.t.Helper()
-	return nodetest.Expect(s.t, s.handler(), "GET /total?prefix="+prefix, http.StatusOK)
+	return nodetest.Expect(s.t, s.handler(), "GET /total/"+prefix, http.StatusOK)
 }
 
 func seriesName(i int) string { return fmt.Sprintf("acme/%02d", i) }
@@ -138,6 +138,18 @@ func TestTotal_SumsAPrefixOnAnyNode(t *testing.T) {
 				if got := s.total(prefix); got != want {
 					t.Errorf("node %d has the total %s for %q, want %s", i, got, prefix, want)
 				}
+			}
+		}
+	})
+}
+
+// A parser of queries would drop or change these prefixes, and the total would be that of other series.
+func TestTotal_TakesThePrefixAsTyped(t *testing.T) {
+	testService(t, func(t *testing.T, s *service) {
+		s.post(strings.NewReader("cpu;host=a 1\nc++ 2\nr&d 4\nrest 8\n"))
+		for prefix, want := range map[string]string{"cpu;host=a": "1", "c++": "2", "r&d": "4"} {
+			if got := s.total(prefix); got != want {
+				t.Errorf("got the total %s for %q, want %s", got, prefix, want)
 			}
 		}
 	})
@@ -239,7 +251,7 @@ func TestNodeWithoutOwners_RefusesLinesAndTotals(t *testing.T) {
 		if notAdded := s.addToAll(); notAdded != seriesCount {
 			t.Errorf("%d lines are safe to send again, want all %d", notAdded, seriesCount)
 		}
-		nodetest.Expect(t, s.handler(), "GET /total", http.StatusServiceUnavailable)
+		nodetest.Expect(t, s.handler(), "GET /total/", http.StatusServiceUnavailable)
 		s.Heal()
 		s.WaitHealthy()
 		s.expectSums(0)
@@ -251,7 +263,7 @@ func TestTotal_IsNeverPartial(t *testing.T) {
 		s.addToAll()
 		s.total("") // The nodes connect.
 		s.Cut(1, 0)
-		text := nodetest.Expect(t, s.handler(), "GET /total", http.StatusServiceUnavailable)
+		text := nodetest.Expect(t, s.handler(), "GET /total/", http.StatusServiceUnavailable)
 		if !strings.Contains(text, "partition") {
 			t.Errorf("%q names no missing partition", text)
 		}
