@@ -47,7 +47,7 @@ type set struct {
 // stateStore is a state.Store of any type.
 type stateStore interface {
 	Workload() topology.Workload
-	Stats() ckhttp.WorkloadStats
+	Counts() (running int, failed uint64)
 	Problem() (topology.ServiceProblem, bool)
 	ReadyObstacle() string
 	SplitObstacle() string
@@ -214,7 +214,8 @@ func (s *set) Stats() []ckhttp.WorkloadStats {
 		}
 	}
 	for _, store := range s.allStates() {
-		stats = append(stats, store.Stats())
+		running, failed := store.Counts()
+		stats = append(stats, ckhttp.WorkloadStats{Workload: store.Workload(), Running: running, Failures: failed})
 	}
 	return stats
 }

@@ -10,7 +10,6 @@ import (
 	"time"
 
 	"github.com/skshohagmiah/clusterkit"
-	"github.com/skshohagmiah/clusterkit/hooks"
 	"github.com/skshohagmiah/clusterkit/internal/topology"
 	"github.com/skshohagmiah/clusterkit/internal/util/textcheck"
 	"github.com/skshohagmiah/clusterkit/workload/internal/state"
@@ -63,9 +62,9 @@ type State[T any] struct{ store *state.Store[T] }
 // they keep failing.
 //
 // A stopping node needs the time to finish one Save, and to save and send all its partitions. Stop allows 4.5 s, so use
-// Run or Shutdown for large states. If the time ends first, or Save fails or hangs, the successor continues from its
-// checkpoint. So it does if the cluster replaces a running primary that reaches no follower. It then logs an error, and
-// counts that in clusterkit_state_losses_total, which fires the alert ClusterKitDataLost.
+// Run or Shutdown for large states. If the time ends first, or Save fails or hangs in a move, the successor continues
+// from its checkpoint. So it does if the cluster replaces a running primary that reaches no follower. It then logs an
+// error, and counts that in clusterkit_state_losses_total, which fires the alert ClusterKitDataLost.
 //
 // If no copy is left, the partition starts empty. The node then calls StateOptions.OnLoss, and reports it in the same
 // way. That also happens after a graceful stop if no other node could take the partition.
@@ -74,8 +73,9 @@ type State[T any] struct{ store *state.Store[T] }
 // or hooks, they count as a store of the program's own, and no backup has them. With a replication factor of 1, a
 // stopping node then copies all its data to another one.
 //
-// A build without any store does not become ready next to nodes that have a state. To remove the last state, or to roll
-// back to such a build, stop all nodes, or deploy an empty OnTransition hook first.
+// A build without any store does not become ready next to nodes that have a state. To remove the last state, stop
+// all nodes, or keep an empty OnTransition hook. Likewise, deploy such a hook before the first state if you may have to
+// roll that back on all nodes.
 func NewState[T any](node *clusterkit.ClusterKit, name string, options StateOptions[T]) *State[T] {
 	if err := options.validate(name); err != nil {
 		panic(fmt.Errorf("%w: state %q: %w", topology.ErrInvalid, name, err))
@@ -92,10 +92,13 @@ func NewState[T any](node *clusterkit.ClusterKit, name string, options StateOpti
 	}
 	mustDeclare(s.addState(store))
 	node.OnTransition(func(ctx context.Context, t clusterkit.Transition) error {
-		return store.Transition(ctx, hooks.Transition(t))
+		return store.Transition(ctx, state.Transition{
+			Partition: t.Partition, Epoch: t.Epoch, Session: t.Session, After: t.After, Reason: t.Reason,
+			HasPrimary: t.Primary != nil,
+		})
 	})
 	node.OnSplit(func(ctx context.Context, split clusterkit.Split) error {
-		return store.Split(ctx, hooks.Split(split))
+		return store.Split(ctx, split.From, split.Into, split.Locate)
 	})
 	return &State[T]{store}
 }
@@ -116,7 +119,7 @@ func (o *StateOptions[T]) validate(name string) error {
 
 // Update calls f with the value of a partition, and returns its error. No other call uses that value concurrently.
 // What f changes stays changed, even if it fails. It must not keep the value, or call the same State.
-// If it calls a function, a route or a table, a split that begins at that moment fails.
+// If it calls a function, a route or a table, splits fail while such calls run.
 //
 // ctx selects the partition. It is or derives from the context of a function, a query, a routed request or a job.
 // Update returns ErrInvalid for any other context, and ErrNotPrimary if that work has lost its partition. It returns

@@ -674,3 +674,67 @@ func TestState_TellsOfALossToABuildThatLacksIt(t *testing.T) {
 		}
 	})
 }
+
+func TestState_APrimaryKeepsAValueThatItCannotSave(t *testing.T) {
+	inBubble(t, func(t *testing.T) {
+		c := newChangedMeters(t, 3, func(o *workload.StateOptions[sums]) { o.MaxBytes = 1000 })
+		key := strings.Repeat("k", 2000)
+		c.push(0, []sample{{Key: key, Value: 1}})
+		time.Sleep(3 * time.Minute)
+		if sum := c.read(0, question{})[key]; sum != 1 || c.isLossCounted() {
+			t.Errorf("the sum is %d, want 1 and no loss", sum)
+		}
+	})
+}
+
+func TestState_TellsOfAStopThatASlowSaveOutlasts(t *testing.T) {
+	inBubble(t, func(t *testing.T) {
+		var isSlow atomic.Bool
+		c := newChangedMeters(t, 3, func(o *workload.StateOptions[sums]) {
+			save := o.Save
+			o.Save = func(s sums, w io.Writer) error {
+				if isSlow.Load() && len(s) > 0 {
+					time.Sleep(20 * time.Second)
+				}
+				return save(s, w)
+			}
+		})
+		time.Sleep(time.Second)
+		isSlow.Store(true)
+		c.push(0, []sample{{Key: c.keyOf(1), Value: 1}})
+		if err := c.Stop(1); err == nil {
+			t.Error("Stop has returned nil")
+		}
+		if c.read(0, question{}); !c.isLossCounted() {
+			t.Error("the metrics show no loss")
+		}
+		time.Sleep(time.Minute)
+	})
+}
+
+func TestState_NestedStatesDoNotAbortASplit(t *testing.T) {
+	inBubble(t, func(t *testing.T) {
+		var both []*workload.Func[string, int64]
+		c := &meters{t: t}
+		c.Cluster = clustertest.NewCluster(t, 2, func(node *clusterkit.ClusterKit) *meter {
+			var options workload.StateOptions[sums]
+			m := newMeter(node, func(o *workload.StateOptions[sums]) { options = *o })
+			outer := workload.NewState(node, "outer", options)
+			both = append(both, workload.NewFunc(node, "both", func(key string) string { return key },
+				func(ctx context.Context, token clusterkit.FencingToken, key string) (sum int64, err error) {
+					err = outer.Update(ctx, func(sums) error {
+						sum, err = m.addSample(ctx, token, sample{Key: key, Value: 1, Takes: 100 * time.Millisecond})
+						return err
+					})
+					return sum, err
+				}))
+			return m
+		})
+		split := make(chan error)
+		time.AfterFunc(10*time.Millisecond, func() { split <- c.Node(0).Admin().SplitPartitions(t.Context(), 12) })
+		if sum, err := both[0].Call(t.Context(), "key-0"); sum != 1 || err != nil {
+			t.Errorf("the call has returned %d, %v, want 1", sum, err)
+		}
+		must(t, <-split)
+	})
+}

@@ -18,6 +18,7 @@ var unrelatedTags = map[string]string{
 	"NodeID n": "memberlist limits a node's metadata to 512 bytes",
 	"Raft r":   "the same",
 	"HTTP h":   "the same",
+	"Build b":  "the same",
 }
 
 // A tag keeps a format stable when its field is renamed, and then misleads the reader of a log or a file. So a key

@@ -44,9 +44,10 @@ const maxWorkloads = 256
 func (n *Node) Declares(w Workload) bool { return n != nil && slices.Contains(n.Workloads, w) }
 
 // HasState reports whether the node's program has declared a state of package workload, which ends with its process.
-func (n *Node) HasState() bool {
-	return slices.ContainsFunc(n.Workloads, func(w Workload) bool { return strings.HasPrefix(w.Name, StatePrefix) })
-}
+func (n *Node) HasState() bool { return slices.ContainsFunc(n.Workloads, Workload.IsState) }
+
+// IsState reports whether w stands for the checkpoints of a state.
+func (w Workload) IsState() bool { return strings.HasPrefix(w.Name, StatePrefix) }
 
 // validateWorkloads checks the value of Node.Workloads.
 func validateWorkloads(workloads []Workload) error {

@@ -26,7 +26,7 @@ var programs = []program{
 	{"sessions", "POST", "/login?user=ann"},
 	{"queue", "POST", "/mail?work=a"},
 	{"scores", "POST", "/rooms/lobby/points"},
-	{"ingester", "GET", "/total?prefix=acme/"},
+	{"ingester", "GET", "/total/acme/"},
 	{"scheduler", "PUT", "/jobs/report?every=1h"},
 	{"webhooks", "POST", "/accounts?email=ann@example.com&url=https://example.com&token=0123456789abcdef"},
 	{"chat", "", ""},

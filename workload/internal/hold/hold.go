@@ -41,7 +41,8 @@ type Hold struct {
 	request   *inflight.Request // nil for a job
 	jobGrace  time.Duration     // 0 for the default
 	isQuery   bool
-	isAwaited atomic.Bool // by a release
+	isAwaited atomic.Bool  // by a release
+	accesses  atomic.Int32 // see EnterState
 	// hasChanged and hasMissedSplit record what the work has done with states; see Scope.
 	hasChanged, hasMissedSplit atomic.Bool
 

@@ -50,6 +50,12 @@ func (s *Scope) Hold() *Hold { return s.hold }
 // Key returns the key of the work, or "" if that concerns the whole partition.
 func (s *Scope) Key() string { return s.key }
 
+// EnterState records that the work uses a state, until it calls LeaveState. It reports whether it uses one already.
+func (h *Hold) EnterState() (isNested bool) { return h.accesses.Add(1) > 1 }
+
+// LeaveState undoes EnterState.
+func (h *Hold) LeaveState() { h.accesses.Add(-1) }
+
 // NoteChange records that the work has changed a state.
 func (h *Hold) NoteChange() {
 	if h.isQuery {

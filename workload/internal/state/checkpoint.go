@@ -2,7 +2,10 @@ package state
 
 import (
 	"cmp"
+	"errors"
 	"fmt"
+	"maps"
+	"slices"
 
 	"github.com/cespare/xxhash/v2"
 
@@ -49,18 +52,32 @@ type summary struct {
 func (s summary) precedes(epoch uint64) bool { return s.isFinal && s.version.epoch+1 == epoch }
 
 // missedChanges returns an error if a primary before the given epoch may have changed the state later, and has not
-// crashed. The cluster reports a crash, which loses at most an interval. withheld has the errors of the running
-// replicas whose states the new primary could not get, by node ID.
+// crashed. The cluster reports a crash, which loses at most an interval. withheld has an entry for each replica that
+// the new primary has asked, by node ID: the reason why it could not get its state, or nil.
 func (s summary) missedChanges(t *topology.Topology, epoch uint64, withheld map[string]error) error {
-	skipsEpochs := s.version.epoch+1 < epoch // Any node may have been the primary of those.
-	for _, n := range t.Nodes {
-		mayHaveContinued := !s.isClosed && xxhash.Sum64String(n.ID) == s.primary
-		switch {
-		case withheld[n.ID] != nil && (mayHaveContinued || skipsEpochs):
-			return fmt.Errorf("a replica that may be newer has not handed it over: %w", withheld[n.ID])
-		case mayHaveContinued && n.State == topology.NodeDown && n.Reason == topology.DownStopped:
-			return fmt.Errorf("%s has stopped before it could hand it over: check its Save, or give it more time", n.ID)
+	if s.version.epoch+1 < epoch { // Any node may have been the primary since.
+		for _, id := range slices.Sorted(maps.Keys(withheld)) {
+			if withheld[id] != nil {
+				return fmt.Errorf("a replica that may be newer has not handed it over: %w", withheld[id])
+			}
 		}
+		return nil
+	}
+	if s.isClosed || !s.version.isReal() {
+		return nil
+	}
+	i := slices.IndexFunc(t.Nodes, func(n *topology.Node) bool { return xxhash.Sum64String(n.ID) == s.primary })
+	if i < 0 {
+		return errors.New("its last primary has left before it could hand it over: check its Save")
+	}
+	n := t.Nodes[i]
+	reason, wasAsked := withheld[n.ID]
+	hasCrashed := n.State == topology.NodeDown && n.Reason != topology.DownStopped && n.RestartTTL == 0
+	switch {
+	case reason != nil:
+		return fmt.Errorf("its last primary has not handed it over: %w", reason)
+	case !wasAsked && !hasCrashed:
+		return fmt.Errorf("%s has stopped before it could hand it over: check its Save, or give it more time", n.ID)
 	}
 	return nil
 }

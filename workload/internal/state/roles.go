@@ -11,7 +11,6 @@ import (
 
 	"github.com/cespare/xxhash/v2"
 
-	"github.com/skshohagmiah/clusterkit/hooks"
 	"github.com/skshohagmiah/clusterkit/internal/topology"
 	"github.com/skshohagmiah/clusterkit/internal/util/guard"
 	"github.com/skshohagmiah/clusterkit/internal/util/wakeup"
@@ -32,8 +31,17 @@ var (
 	errNoHolder   = errors.New("the partition has moved to nodes whose build lacks the state")
 )
 
+// Transition has the fields of clusterkit.Transition that a state needs.
+type Transition struct {
+	Partition      int
+	Epoch, Session uint64
+	After          topology.Role
+	Reason         string
+	HasPrimary     bool
+}
+
 // Transition is the hook for OnTransition.
-func (s *Store[T]) Transition(ctx context.Context, t hooks.Transition) error {
+func (s *Store[T]) Transition(ctx context.Context, t Transition) error {
 	sh := s.shard(t.Partition)
 	if sh.endCheckpoints != nil {
 		sh.endCheckpoints()
@@ -55,11 +63,11 @@ func (s *Store[T]) Transition(ctx context.Context, t hooks.Transition) error {
 	case topology.RoleLearner:
 		return s.copy(ctx, sh)
 	case topology.RoleReplica:
-		if !sh.hasData.Load() && t.Primary != nil {
+		if !sh.hasData.Load() && t.HasPrimary {
 			return s.copy(ctx, sh)
 		}
 	case topology.RoleNone:
-		if sh.drop(len(s.holders(sh.index, anyReplica)) > 0) {
+		if sh.drop(len(s.holders(s.config.Ownership.Topology(), sh.index, anyReplica)) > 0) {
 			s.noteLoss(sh.index, errNoHolder)
 		}
 	case topology.RoleLeaving, topology.RoleOut: // The shard may become the last copy.
@@ -86,9 +94,10 @@ func (s *Store[T]) promote(ctx context.Context, sh *shard[T], epoch uint64) erro
 
 // open loads the newest checkpoint that a replica has, or creates a value if there is none.
 func (s *Store[T]) open(ctx context.Context, sh *shard[T], epoch uint64, partitions int) (err error) {
+	t := s.config.Ownership.Topology()
 	var withheld map[string]error
 	if own, _ := sh.describe(); !own.precedes(epoch) {
-		if withheld, err = s.fetchNewest(ctx, sh); err != nil {
+		if withheld, err = s.fetchNewest(ctx, t, sh); err != nil {
 			return err
 		}
 	}
@@ -101,7 +110,7 @@ func (s *Store[T]) open(ctx context.Context, sh *shard[T], epoch uint64, partiti
 	if s.noteReadable(sh.index, err); err != nil {
 		return err
 	}
-	loss := c.missedChanges(s.config.Ownership.Topology(), epoch, withheld)
+	loss := c.missedChanges(t, epoch, withheld)
 	if c.version == lost || (c.version == version{} && s.mayHaveHadState(sh.index)) {
 		loss = errNoCopy
 		if s.options.OnLoss != nil {
@@ -131,14 +140,16 @@ func (s *Store[T]) mayHaveHadState(index int) bool {
 }
 
 // fetchNewest gives a shard the newest state that the running replicas have. It fails if one may have the only copy,
-// and does not respond. Otherwise it returns the errors of the nodes whose states it could not get, by ID.
-func (s *Store[T]) fetchNewest(ctx context.Context, sh *shard[T]) (withheld map[string]error, _ error) {
+// and does not respond. Otherwise it returns the argument of summary.missedChanges.
+func (s *Store[T]) fetchNewest(
+	ctx context.Context, t *topology.Topology, sh *shard[T],
+) (withheld map[string]error, _ error) {
 	type answer struct {
 		node string
 		summary
 		err error
 	}
-	holders := s.holders(sh.index, anyReplica)
+	holders := s.holders(t, sh.index, anyReplica)
 	answers := make([]answer, len(holders))
 	askCtx, cancel := context.WithTimeout(ctx, describeTimeout)
 	defer cancel()
@@ -152,7 +163,7 @@ func (s *Store[T]) fetchNewest(ctx context.Context, sh *shard[T]) (withheld map[
 		})
 	}
 	asking.Wait()
-	withheld = make(map[string]error)
+	withheld = map[string]error{s.config.NodeID: nil}
 	var silence error
 	slices.SortFunc(answers, func(a, b answer) int { return b.version.compare(a.version) })
 	for _, a := range answers {
@@ -182,8 +193,9 @@ func (s *Store[T]) fetch(ctx context.Context, sh *shard[T], nodeID string) error
 }
 
 // holders returns the other active nodes that declare the state, and whose replicas of a partition match.
-func (s *Store[T]) holders(index int, match func(*topology.Replica) bool) (nodes []*topology.Node) {
-	t := s.config.Ownership.Topology()
+func (s *Store[T]) holders(
+	t *topology.Topology, index int, match func(*topology.Replica) bool,
+) (nodes []*topology.Node) {
 	for _, r := range t.Partitions[index].Replicas {
 		if n := t.Node(r.Node); n.ID != s.config.NodeID && t.Active(n.ID) && n.Declares(s.workload) && match(&r) {
 			nodes = append(nodes, n)
@@ -203,7 +215,7 @@ func (s *Store[T]) copy(ctx context.Context, sh *shard[T]) error {
 			return err
 		}
 	} else {
-		if _, err := s.fetchNewest(ctx, sh); err != nil {
+		if _, err := s.fetchNewest(ctx, t, sh); err != nil {
 			return err
 		}
 		none := blank
@@ -244,13 +256,14 @@ func (s *Store[T]) fetchFromPrimary(ctx context.Context, sh *shard[T], primary s
 
 // handOver sends the state of a closed shard to the successor. If there is none yet, or that lacks the state or cannot
 // be reached, it tries the other followers, which a new primary asks.
-func (s *Store[T]) handOver(ctx context.Context, sh *shard[T], t hooks.Transition) error {
-	move := s.config.Ownership.Topology().Partitions[sh.index].Move
+func (s *Store[T]) handOver(ctx context.Context, sh *shard[T], t Transition) error {
+	latest := s.config.Ownership.Topology()
+	move := latest.Partitions[sh.index].Move
 	isSuccessor := func(r *topology.Replica) bool {
 		return move.HasRevoked() && move.Session == t.Session && r.Node == move.To
 	}
-	successors := s.holders(sh.index, isSuccessor)
-	others := s.holders(sh.index, func(r *topology.Replica) bool { return r.TakesWrites() && !isSuccessor(r) })
+	successors := s.holders(latest, sh.index, isSuccessor)
+	others := s.holders(latest, sh.index, func(r *topology.Replica) bool { return r.TakesWrites() && !isSuccessor(r) })
 	if len(successors)+len(others) == 0 {
 		return nil
 	}

@@ -114,16 +114,13 @@ func (c *sender[T]) startRound(ctx context.Context) (saving time.Duration) {
 // chooseTargets returns the followers that need a checkpoint and have room for its size, and marks them as busy.
 // isCrowded reports that one lacks the room. It forgets former followers.
 func (c *sender[T]) chooseTargets(current version, size int64) (targets []follower, isCrowded bool) {
-	p := c.store.config.Ownership.Topology().Partitions[c.shard.index]
+	t := c.store.config.Ownership.Topology()
+	p := t.Partitions[c.shard.index]
 	delivered, isFailing := make(map[follower]version), make(map[follower]bool)
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	for _, n := range c.store.holders(p.Index, (*topology.Replica).TakesWrites) {
-		r := p.Replica(n.ID)
-		if r == nil {
-			continue // It is newer than p.
-		}
-		f := follower{node: n.ID, process: n.Process(), session: r.Session}
+	for _, n := range c.store.holders(t, p.Index, (*topology.Replica).TakesWrites) {
+		f := follower{node: n.ID, process: n.Process(), session: p.Replica(n.ID).Session}
 		if delivered[f] = c.delivered[f]; c.isFailing[f] {
 			isFailing[f] = true
 		}

@@ -59,11 +59,13 @@ func (sh *shard[T]) access(
 		return obstacleNone, err
 	}
 	defer sh.mu.release(weight)
+	isNested := held.EnterState() // A split then waits for the outer access, which must be able to end.
+	defer held.LeaveState()
 	// A successor asks for the version only once this node knows of it, so it misses no change that passes here.
 	switch {
 	case !sh.isOpen || !held.Survives():
 		return obstacleNone, errClosed
-	case sh.paused.Load() != nil:
+	case sh.paused.Load() != nil && !isNested:
 		return obstaclePaused, nil
 	case sh.partitions > partitions:
 		return obstacleSplit, nil

@@ -52,6 +52,7 @@ func TestMissedChanges(t *testing.T) {
 	running := topology.Node{ID: "a", State: topology.NodeActive}
 	crashed := topology.Node{ID: "a", State: topology.NodeDown, Reason: topology.DownCrash}
 	stopped := topology.Node{ID: "a", State: topology.NodeDown, Reason: topology.DownStopped}
+	stopping := topology.Node{ID: "a", State: topology.NodeDown, Reason: topology.DownSilence, RestartTTL: time.Second}
 	for name, test := range map[string]struct {
 		summary
 		a        topology.Node
@@ -65,6 +66,9 @@ func TestMissedChanges(t *testing.T) {
 		"the primary is silent":                  {ofA, running, 8, map[string]error{"a": silent}, true},
 		"it is silent after a handover":          {closed, running, 8, map[string]error{"a": silent}, false},
 		"the primary has stopped":                {ofA, stopped, 8, nil, true},
+		"it has failed during its stop":          {ofA, stopping, 8, nil, true},
+		"it has left":                            {ofA, topology.Node{ID: "c"}, 8, nil, true},
+		"its successor has crashed":              {ofA, stopped, 9, nil, false},
 		"it has stopped after a handover":        {closed, stopped, 8, nil, false},
 		"a silent node may have had a later one": {closed, running, 9, map[string]error{"b": silent}, true},
 	} {

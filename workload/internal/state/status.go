@@ -9,7 +9,6 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 
 	"github.com/skshohagmiah/clusterkit/hooks/failures"
-	ckhttp "github.com/skshohagmiah/clusterkit/http"
 	"github.com/skshohagmiah/clusterkit/internal/topology"
 )
 
@@ -26,32 +25,37 @@ type rounds struct {
 // Workload returns what the node's record lists for the state.
 func (s *Store[T]) Workload() topology.Workload { return s.workload }
 
-// Stats describes the checkpoints as a job, which runs in each partition that this node serves.
-func (s *Store[T]) Stats() ckhttp.WorkloadStats {
+// Counts returns the number of partitions that this node serves, and of the checkpoints that have failed.
+func (s *Store[T]) Counts() (running int, failed uint64) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	return ckhttp.WorkloadStats{Workload: s.workload, Running: len(s.rounds), Failures: s.failedCheckpoints.Load()}
+	return len(s.rounds), s.failedCheckpoints.Load()
 }
 
-// Problem describes the partitions whose checkpoints keep failing. It returns false if there are none.
+// Problem describes the partitions whose checkpoints keep failing or hang. It returns false if there are none.
+//
+// A primary that cannot save keeps serving, because it has the only complete value. One whose value has long been
+// locked serves nothing. That counts as a failure of its hook, so the cluster moves the partition.
 func (s *Store[T]) Problem() (topology.ServiceProblem, bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	runs, hanging := make(map[int]*failures.Run), []int(nil)
+	runs, hanging, longest := make(map[int]*failures.Run), []int(nil), time.Duration(0)
 	for index, r := range s.rounds {
-		if !r.waitingSince.IsZero() && time.Since(r.waitingSince) >= hangTime {
-			hanging = append(hanging, index)
-		} else {
-			runs[index] = &r.Run
+		runs[index] = &r.Run
+		if waited := time.Since(r.waitingSince); !r.waitingSince.IsZero() && waited >= hangTime {
+			hanging, longest = append(hanging, index), max(longest, waited)
 		}
 	}
-	problem, _ := failures.JobProblem(time.Now(), s.config.NodeID, s.workload, runs)
+	problem, isFailing := failures.JobProblem(time.Now(), s.config.NodeID, s.workload, runs)
 	if len(hanging) > 0 {
-		problem.Partition, problem.Partitions = slices.Min(hanging), problem.Partitions+len(hanging)
-		problem.Failures += uint64(len(hanging))
-		problem.Error = fmt.Sprintf("Save or the function of an Update has not returned within %v", hangTime)
+		problem.Partition, problem.Partitions = slices.Min(hanging), len(hanging)
+		problem.Failures = uint64(len(hanging))
+		problem.Error = fmt.Sprintf("state %q: Save or the function of an Update has not returned", s.name)
 	}
-	return problem, problem.Partitions > 0
+	if longest >= topology.DefaultRoleChangeTimeout {
+		problem.Kind, problem.Workload = topology.ProblemHookFailing, topology.HookFor(topology.RolePrimary)
+	}
+	return problem, isFailing || len(hanging) > 0
 }
 
 // noteWait records that a checkpoint waits for the application, until the caller calls end.

@@ -10,7 +10,6 @@ import (
 	"net"
 	"slices"
 
-	"github.com/skshohagmiah/clusterkit/hooks"
 	"github.com/skshohagmiah/clusterkit/internal/transport/exchange"
 	"github.com/skshohagmiah/clusterkit/internal/util/guard"
 	"github.com/skshohagmiah/clusterkit/workload/internal/hold"
@@ -93,8 +92,8 @@ func (s *Store[T]) divide(value T, into int, locate func(key string) int) (moved
 
 // Split is the hook for OnSplit. It never fails, because an error would stop every node, and so lose every copy. If
 // the application cannot divide a value, both partitions keep a checkpoint of it, and wait for a build that can.
-func (s *Store[T]) Split(ctx context.Context, split hooks.Split) error {
-	from, into := s.shard(split.From), s.shard(split.Into)
+func (s *Store[T]) Split(ctx context.Context, fromIndex, intoIndex int, locate func(key string) int) error {
+	from, into := s.shard(fromIndex), s.shard(intoIndex)
 	from.mu.Lock()
 	defer from.mu.Unlock()
 	into.mu.Lock()
@@ -105,7 +104,7 @@ func (s *Store[T]) Split(ctx context.Context, split hooks.Split) error {
 	}
 	whole, saveErr := s.save(ctx, from.value, from.summary)
 	if from.isOpen {
-		moved, err := s.divide(from.value, split.Into, split.Locate)
+		moved, err := s.divide(from.value, intoIndex, locate)
 		if err == nil {
 			from.partitions *= 2
 			from.version.changes++
@@ -114,7 +113,7 @@ func (s *Store[T]) Split(ctx context.Context, split hooks.Split) error {
 			into.paused.Store(new(make(chan struct{})))
 			return nil
 		}
-		s.config.Logger.Error("a state cannot be split", "partition", split.From, "error", errors.Join(err, saveErr))
+		s.config.Logger.Error("a state cannot be split", "partition", fromIndex, "error", errors.Join(err, saveErr))
 	}
 	from.setCheckpoint(whole)
 	into.setCheckpoint(whole)
