@@ -6,19 +6,18 @@ import (
 	"encoding/gob"
 	"io"
 	"net/http"
-	"time"
 
 	"github.com/skshohagmiah/clusterkit"
 	"github.com/skshohagmiah/clusterkit/workload"
 )
 
 var (
-	ck              *clusterkit.ClusterKit
-	samples         []Sample
-	mux             *http.ServeMux
-	handler         http.Handler
-	loadSession     func(http.Handler) http.Handler
-	sendDueInvoices func(ctx context.Context, epoch uint64) error
+	ck                        *clusterkit.ClusterKit
+	samples                   []Sample
+	mux                       *http.ServeMux
+	handler                   http.Handler
+	loadSession               func(http.Handler) http.Handler
+	sendInvoicesUntilCanceled func(ctx context.Context, epoch uint64) error
 )
 
 type Sums map[string]int64
