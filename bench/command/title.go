@@ -15,10 +15,12 @@ var (
 // and the user and password of a URL.
 func titleOf(args []string) string {
 	shown := slices.Clone(args)
+	previous := ""
 	for i, arg := range args {
 		shown[i] = userInfo.ReplaceAllString(arg, "://…@")
 		flag, _, _ := strings.Cut(arg, "=")
-		isHeader := headerFlag.MatchString(flag) || (i > 0 && headerFlag.MatchString(args[i-1]))
+		isHeader := headerFlag.MatchString(flag) || headerFlag.MatchString(previous)
+		previous = arg
 		if name, _, ok := strings.Cut(arg, ":"); ok && isHeader {
 			shown[i] = name + ":…"
 		}

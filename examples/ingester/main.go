@@ -125,7 +125,7 @@ func newHandler(ck *clusterkit.ClusterKit) http.Handler {
 		for _, sum := range subtotals {
 			total += sum
 		}
-		fmt.Fprintf(w, "%.15g\n", total)
+		fmt.Fprintf(w, "%.15g\n", total) //#nosec G705 -- a number is no markup
 	})
 	return mux
 }
