@@ -2,10 +2,25 @@ package call
 
 import (
 	"bytes"
+	"errors"
+	"fmt"
 	"testing"
 
 	"pgregory.net/rapid"
+
+	"github.com/skshohagmiah/clusterkit/internal/testutil/golden"
 )
+
+func TestProtocol_NeverChanges(t *testing.T) {
+	golden.Constants(t, "testdata/v1-constants.golden", "protocol.go", "protocol", "status")
+	h := header{name: "add", codecs: "cbor,raw", trace: []byte("{}"), version: 300}
+	batch, _ := appendRequest(nil, h, []*Item{{Key: "a", Argument: []byte{1}}, {Key: "bc", Argument: []byte{2, 3}}})
+	h.partitions = 16
+	query, _ := appendRequest(nil, h, []*Item{{Argument: []byte{1}, partition: 3}, {partition: 9}})
+	failure := encodeError(fmt.Errorf("add: %w", errors.New("full")))
+	response := encodeResponse([]task{{status: statusDone, body: []byte{4}}, {status: statusFailed, body: failure}})
+	golden.Binary(t, "testdata/v1-messages.golden", batch, query, response[0])
+}
 
 func TestProtocol_RequestsComeBackEqualAndPartsAreRefused(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {

@@ -7,8 +7,17 @@ import (
 
 	"github.com/cespare/xxhash/v2"
 
+	"github.com/skshohagmiah/clusterkit/internal/testutil/golden"
 	"github.com/skshohagmiah/clusterkit/internal/topology"
 )
+
+func TestProtocol_NeverChanges(t *testing.T) {
+	golden.Constants(t, "testdata/v1-constants.golden", "protocol.go", "protocolPrefix", "kind")
+	golden.Binary(t, "testdata/v1-messages.golden", encode(kindStore, 3, 300, &checkpoint{
+		summary: summary{version: version{epoch: 7, changes: 9}, isClosed: true, primary: 5, partitions: 16},
+		pieces:  [][]byte{[]byte("saved")},
+	})...)
+}
 
 func TestPeriod(t *testing.T) {
 	const ms = time.Millisecond
