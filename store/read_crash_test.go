@@ -28,8 +28,7 @@ func (l *lab) expectService(prefix string) {
 	}
 	l.atFixedRate(time.Second/4, func(n int) bool { return n < 40 }, func(n int) {
 		index := n % partitions
-		primary, _ := l.roles(index)
-		if got, err := l.readOn(primary, l.keyIn(index, prefix)); err != nil || got != "value" {
+		if got, err := l.read(l.keyIn(index, prefix)); err != nil || got != "value" {
 			l.t.Errorf("a read in partition-%d returns %q and %v", index, got, err)
 		}
 		if err := l.write(l.keyIn(index, fmt.Sprint(n, "-")), "value"); err != nil {

@@ -33,11 +33,26 @@ func (l *lab) readOn(node int, key string) (value string, err error) {
 	return value, err
 }
 
-// mustRead reads a key on the primary of partition-0, and checks that all its in-sync replicas have the result.
+// read reads a key on its primary. If that names a successor, read goes there, as a program would: after a restart, the
+// leader may move a role for balance at any moment. It repeats no other failure.
+func (l *lab) read(key string) (value string, err error) {
+	primary, _ := l.roles(l.partitionOf(key))
+	value, err = l.readOn(primary, key)
+	moved, ok := errors.AsType[*clusterkit.NotPrimaryError](err)
+	if !ok || moved.Primary == nil {
+		return value, err
+	}
+	successor := indexOf(moved.Primary.ID)
+	if err := l.Node(successor).WaitVersion(l.t.Context(), moved.Version); err != nil {
+		return "", err
+	}
+	return l.readOn(successor, key)
+}
+
+// mustRead reads a key of partition-0, and checks that all in-sync replicas have the result.
 func (l *lab) mustRead(key, want string) {
 	l.t.Helper()
-	primary, _ := l.roles(0)
-	if got, err := l.readOn(primary, key); err != nil || got != want {
+	if got, err := l.read(key); err != nil || got != want {
 		l.t.Fatalf("%s: got %.20q and %v, want %.20q", key, got, err, want)
 	}
 	for i := range l.databases {
@@ -66,8 +81,7 @@ func (l *lab) expectLastingRead(key string) {
 
 func (l *lab) mustRefuseRead(key string) {
 	l.t.Helper()
-	primary, _ := l.roles(0)
-	got, err := l.readOn(primary, key)
+	got, err := l.read(key)
 	if !errors.Is(err, clusterkit.ErrUnavailable) || errors.Is(err, clusterkit.ErrUnknown) {
 		l.t.Fatalf("%s: got %.20q and %v, want only ErrUnavailable", key, got, err)
 	}
@@ -342,6 +356,23 @@ func TestRead_WaitsForNoCopyAfterAPowerFailure(t *testing.T) {
 	})
 }
 
+func TestRead_ContinuesOnTheSuccessorInAPlannedMove(t *testing.T) {
+	eachMinimum(t, setup{}, func(t *testing.T, l *lab, key, _ string) {
+		former, _ := l.roles(0)
+		var restart sync.WaitGroup
+		defer restart.Wait()
+		restart.Go(func() {
+			if err := errors.Join(l.Stop(former), l.Start(former)); err != nil {
+				t.Error(err)
+			}
+		})
+		for primary := former; primary == former; primary, _ = l.roles(0) {
+			l.mustRead(key, "open")
+			time.Sleep(50 * time.Microsecond) // A move takes a few messages.
+		}
+	})
+}
+
 func TestRead_OfMoreFailedWritesThanThePrimaryKeeps(t *testing.T) {
 	eachMinimum(t, setup{}, func(t *testing.T, l *lab, _, other string) {
 		value := strings.Repeat("v", 3<<20)
@@ -361,8 +392,7 @@ func TestRead_OfMoreFailedWritesThanThePrimaryKeeps(t *testing.T) {
 		l.mustRefuseRead(last)
 		writer.Wait()
 		repair()
-		primary, _ := l.roles(0)
-		if _, err := l.readOn(primary, last); err != nil {
+		if _, err := l.read(last); err != nil {
 			t.Errorf("after the fault: %v", err)
 		}
 		if l.latest().Partitions[0].InSync() < l.latest().Settings.MinInSyncReplicas {
