@@ -63,8 +63,9 @@ type State[T any] struct{ store *state.Store[T] }
 //
 // A stopping node needs the time to finish one Save, and to save and send all its partitions. Stop allows 4.5 s, so use
 // Run or Shutdown for large states. If the time ends first, or Save fails or hangs in a move, the successor continues
-// from its checkpoint. So it does if the cluster replaces a running primary that reaches no follower. It then logs an
-// error, and counts that in clusterkit_state_losses_total, which fires the alert ClusterKitDataLost.
+// from its checkpoint. So it does if the cluster replaces a running primary that reaches no follower, or if a primary
+// crashes while its Save fails. The successor then logs an error, and counts that in clusterkit_state_losses_total,
+// which fires the alert ClusterKitDataLost.
 //
 // If no copy is left, the partition starts empty. The node then calls StateOptions.OnLoss, and reports it in the same
 // way. That also happens after a graceful stop if no other node could take the partition.

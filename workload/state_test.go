@@ -738,3 +738,44 @@ func TestState_NestedStatesDoNotAbortASplit(t *testing.T) {
 		must(t, <-split)
 	})
 }
+
+func TestState_TellsOfACrashAfterSaveHasFailed(t *testing.T) {
+	for name, test := range map[string]struct{ splits, recovers bool }{
+		"it still fails":           {},
+		"the partition has split":  {splits: true},
+		"it has succeeded in time": {recovers: true},
+	} {
+		t.Run(name, func(t *testing.T) {
+			inBubble(t, func(t *testing.T) {
+				var isBroken atomic.Bool
+				c := newChangedMeters(t, 3, func(o *workload.StateOptions[sums]) {
+					save := o.Save
+					o.Save = func(s sums, w io.Writer) error {
+						if isBroken.Load() && len(s) > 0 {
+							return errors.New("unsupported value")
+						}
+						return save(s, w)
+					}
+				})
+				time.Sleep(time.Second)
+				isBroken.Store(true)
+				key := c.keyOf(1)
+				c.push(0, []sample{{Key: key, Value: 1}})
+				time.Sleep(2 * time.Second)
+				if test.splits {
+					c.split(12)
+				}
+				if test.recovers {
+					isBroken.Store(false)
+					time.Sleep(time.Second)
+				}
+				c.Kill(1)
+				time.Sleep(time.Second)
+				sum, isCounted := c.read(0, question{})[key], c.isLossCounted()
+				if (sum == 1) != test.recovers || isCounted == test.recovers {
+					t.Errorf("the sum is %d, and the metrics show a loss: %v", sum, isCounted)
+				}
+			})
+		})
+	}
+}

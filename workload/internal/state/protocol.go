@@ -34,6 +34,7 @@ const (
 	kindOK
 	kindFailed
 	kindCannotSave // the node has a value, but its Save fails
+	kindUnsaved    // brings only the version of a value for which Save has failed
 )
 
 var (
@@ -115,6 +116,9 @@ func (s *Store[T]) serve(ctx context.Context, request exchange.Message) exchange
 		if !s.accept(sh, c) {
 			return failure(kindFailed, errNoReplica)
 		}
+		return encode(kindOK, 0, 0, nil)
+	case kindUnsaved:
+		sh.noteUnsaved(c.version)
 		return encode(kindOK, 0, 0, nil)
 	default:
 		return failure(kindFailed, fmt.Errorf("the request has the unknown kind %d", h.Kind))

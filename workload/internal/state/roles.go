@@ -28,6 +28,7 @@ const (
 var (
 	errSuperseded = errors.New("another state has arrived during the promotion")
 	errNoCopy     = errors.New("no copy is left, so the partition starts empty")
+	errUnsaved    = errors.New("its last primary could not save its latest changes: check its Save")
 	errNoHolder   = errors.New("the partition has moved to nodes whose build lacks the state")
 )
 
@@ -111,6 +112,9 @@ func (s *Store[T]) open(ctx context.Context, sh *shard[T], epoch uint64, partiti
 		return err
 	}
 	loss := c.missedChanges(t, epoch, withheld)
+	if loss == nil && sh.lacksUnsaved(c.version) {
+		loss = errUnsaved
+	}
 	if c.version == lost || (c.version == version{} && s.mayHaveHadState(sh.index)) {
 		loss = errNoCopy
 		if s.options.OnLoss != nil {

@@ -100,6 +100,9 @@ func (c *sender[T]) startRound(ctx context.Context) (saving time.Duration) {
 	for _, to := range targets {
 		s.config.Go(func() {
 			defer s.config.InTransit.remove(to.node, weight)
+			if saveErr != nil { // If this node crashes now, the follower reports the loss. The next round repeats it.
+				_, _ = s.ask(ctx, to.node, kindUnsaved, c.shard.index, &checkpoint{summary: current})
+			}
 			if saved == nil {
 				c.finish(ctx, to, version{}, began, saveErr)
 				return

@@ -36,6 +36,8 @@ type shard[T any] struct {
 	saved    *checkpoint
 	// isOpen means that the application may use value.
 	isOpen bool
+	// unsaved is the newest version that a primary has failed to save. An older state lacks more than an interval.
+	unsaved version
 }
 
 // obstacle is the reason to repeat an access.
@@ -126,6 +128,22 @@ func (sh *shard[T]) accept(c *checkpoint, isWanted func() bool) bool {
 		sh.setCheckpoint(c)
 	}
 	return true
+}
+
+// noteUnsaved records a version that the primary cannot save.
+func (sh *shard[T]) noteUnsaved(v version) {
+	sh.mu.Lock()
+	defer sh.mu.Unlock()
+	if v.isNewer(sh.unsaved) {
+		sh.unsaved = v
+	}
+}
+
+// lacksUnsaved reports whether a primary has failed to save a later state than v.
+func (sh *shard[T]) lacksUnsaved(v version) bool {
+	sh.mu.RLock()
+	defer sh.mu.RUnlock()
+	return sh.unsaved.isNewer(v)
 }
 
 // setCheckpoint replaces the content of the shard with c, which may be nil. The caller holds sh.mu.

@@ -142,5 +142,5 @@ func (s *Store[T]) collect(out chan<- prometheus.Metric) {
 	send(prometheus.GaugeValue, "checkpoint_bytes", "Memory of the checkpoints that this node keeps as a follower.",
 		float64(bytes))
 	send(prometheus.CounterValue, "losses_total", "Times that a partition has lost its state, or the changes since "+
-		"its last checkpoint although its primary had not crashed.", float64(s.losses.Load()))
+		"its last checkpoint for another reason than only a crash.", float64(s.losses.Load()))
 }

@@ -98,6 +98,7 @@ func (s *Store[T]) Split(ctx context.Context, fromIndex, intoIndex int, locate f
 	defer from.mu.Unlock()
 	into.mu.Lock()
 	defer into.mu.Unlock()
+	into.unsaved = from.unsaved
 	if !from.hasValue {
 		into.setCheckpoint(from.saved)
 		return nil
