@@ -2,28 +2,45 @@ package command
 
 import (
 	"regexp"
-	"slices"
 	"strings"
 )
 
 var (
-	headerFlag = regexp.MustCompile(`^--?header$`)
-	userInfo   = regexp.MustCompile(`://[^/?]*@`)
+	flagWithValue = regexp.MustCompile(`^--?[\w-]+=`)
+	userInfo      = regexp.MustCompile(`://[^/?]*@`)
+	query         = regexp.MustCompile(`(?s)(://[^?]*\?).*`)
 )
 
-// titleOf returns the command line for the top of a report. People share reports, so it hides the values of headers,
-// and the user and password of a URL.
+// titleOf returns the command line for the top of a report. People share reports, so it hides whatever may have
+// credentials: a body, the value of a header, and the user, password and query of a URL.
 func titleOf(args []string) string {
-	shown := slices.Clone(args)
-	previous := ""
-	for i, arg := range args {
-		shown[i] = userInfo.ReplaceAllString(arg, "://…@")
-		flag, _, _ := strings.Cut(arg, "=")
-		isHeader := headerFlag.MatchString(flag) || headerFlag.MatchString(previous)
-		previous = arg
-		if name, _, ok := strings.Cut(arg, ":"); ok && isHeader {
-			shown[i] = name + ":…"
+	shown, previous := []string{"bench"}, ""
+	for _, arg := range args {
+		if prefix := flagWithValue.FindString(arg); prefix != "" && previous != "body" {
+			shown = append(shown, prefix+hideCredentials(strings.Trim(prefix, "-="), arg[len(prefix):]))
+		} else {
+			shown = append(shown, hideCredentials(previous, arg))
+		}
+		if previous = ""; strings.HasPrefix(arg, "-") {
+			previous = strings.TrimLeft(arg, "-")
 		}
 	}
-	return strings.Join(append([]string{"bench"}, shown...), " ")
+	return strings.Join(shown, " ")
+}
+
+// hideCredentials returns what a title shows of the value of a flag.
+func hideCredentials(flag, value string) string {
+	switch {
+	case value == "" || strings.HasPrefix(value, "@"): // It names a file.
+		return value
+	case flag == "body":
+		return "…"
+	case flag == "header":
+		if name, _, ok := strings.Cut(value, ":"); ok {
+			return name + ":…"
+		}
+		return "…"
+	default:
+		return query.ReplaceAllString(userInfo.ReplaceAllString(value, "://…@"), "${1}…")
+	}
 }

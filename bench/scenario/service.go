@@ -199,7 +199,7 @@ func (s *service) send(ctx context.Context, template *workload.Template, key str
 	}
 	response, err := s.client.Do(request)
 	if err != nil {
-		return 0, err
+		return 0, errors.Unwrap(err) // Do returns a *url.Error, which would put the URL's credentials into the report.
 	}
 	defer func() { _ = response.Body.Close() }()
 	var start []byte

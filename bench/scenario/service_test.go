@@ -114,6 +114,27 @@ func TestRunURL_SendsTheTemplateOverTLSPastAServerThatHangs(t *testing.T) {
 	}
 }
 
+func TestRunURL_ReportsNoCredentialsOfAFailedRequest(t *testing.T) {
+	ctx, interrupt := context.WithCancel(t.Context())
+	defer interrupt()
+	var received atomic.Int64
+	server := httptest.NewServer(http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) {
+		if received.Add(1) == 2 {
+			interrupt()
+			<-r.Context().Done()
+		}
+		panic(http.ErrAbortHandler) // It closes the connection.
+	}))
+	defer server.Close()
+	address := "http://secret@" + server.Listener.Addr().String() + "/?token=secret"
+	results, err := runInProcess(ctx, t, "-url", address, "-callers", "1", "-duration", "1h")
+	must(t, err)
+	if text := fmt.Sprint(results, results.FailedChecks()); strings.Contains(text, "secret") ||
+		!strings.Contains(text, "The first error: ") {
+		t.Errorf("want the error without the credentials:\n%s", text)
+	}
+}
+
 func TestRunURL_CountsTimeouts(t *testing.T) {
 	server := httptest.NewServer(http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) {
 		<-r.Context().Done()
