@@ -90,36 +90,51 @@ func TestRead_AfterAFailoverWaitsOnlyBrieflyForASilentFollower(t *testing.T) {
 	})
 }
 
+// crashAfterFailedWrites fails a write in each partition, and restarts all nodes. It returns the key of a partition
+// that has kept its primary, or "" if there is none, which depends on the order in which the nodes register.
+func (l *lab) crashAfterFailedWrites(prefix string) (key string) {
+	l.t.Helper()
+	before := l.latest().Partitions
+	repair := l.breakDatabases((*database).loseResponses, 0, 1, 2)
+	for index := range before {
+		l.mustFailWrite(l.keyIn(index, prefix), "paid")
+	}
+	time.Sleep(time.Second) // The nodes save the keys.
+	l.Kill(0, 1, 2)
+	repair()
+	l.start(0, 1, 2)
+	for index, p := range before {
+		l.insist(l.keyIn(index, "other"), "value", 5*time.Second)
+		if primary, _ := l.roles(index); primary == indexOf(p.Primary) {
+			return l.keyIn(index, prefix)
+		}
+	}
+	return ""
+}
+
 func TestRead_OfAFailedWriteWaitsBrieflyAfterACrash(t *testing.T) {
 	run(t, setup{partitions: 6}, func(t *testing.T, l *lab) {
-		l.setMinimum(3) // No repair can begin.
 		defer l.setMinimum(2)
-		before := l.latest().Partitions
-		repair := l.breakDatabases((*database).loseResponses, 0, 1, 2)
-		for index := range before {
-			l.mustFailWrite(l.keyIn(index, "order"), "paid")
-		}
-		time.Sleep(time.Second) // The nodes save the keys.
-		l.Kill(0, 1, 2)
-		repair()
-		l.start(0, 1, 2)
-		for index, p := range before {
-			l.insist(l.keyIn(index, "other"), "value", 5*time.Second)
-			if primary, _ := l.roles(index); primary == indexOf(p.Primary) { // Only that node has the change.
-				key := l.keyIn(index, "order")
-				ctx, cancel := context.WithTimeout(t.Context(), 100*time.Millisecond)
-				defer cancel()
-				if err := l.App(primary).Read(ctx, key, func(int) error { return nil }); err == nil {
-					t.Error("the read has not waited for the repair")
-				}
-				l.await("the key is readable", 5*time.Second, func() bool {
-					primary, _ := l.roles(index)
-					_, err := l.readOn(primary, key)
-					return err == nil
-				})
-				return
+		var key string // Only its former primary has the change.
+		for crashes := 0; key == ""; crashes++ {
+			if crashes == 10 {
+				t.Fatal("no partition has kept its primary")
 			}
+			l.setMinimum(2)
+			l.awaitEquality(time.Minute)
+			l.awaitHealth()
+			l.setMinimum(3) // No repair can begin.
+			key = l.crashAfterFailedWrites(fmt.Sprint("order", crashes, "-"))
 		}
-		t.Error("no partition has kept its primary")
+		primary, _ := l.roles(l.partitionOf(key))
+		ctx, cancel := context.WithTimeout(t.Context(), 100*time.Millisecond)
+		defer cancel()
+		if err := l.App(primary).Read(ctx, key, func(int) error { return nil }); err == nil {
+			t.Error("the read has not waited for the repair")
+		}
+		l.await("the key is readable", 5*time.Second, func() bool {
+			_, err := l.read(key)
+			return err == nil
+		})
 	})
 }
