@@ -590,12 +590,24 @@ func TestState_TellsOfAStopThatCouldNotHandItOver(t *testing.T) {
 	}
 }
 
-// isLossCounted reports whether the metrics of a running node show a loss.
-func (c *meters) isLossCounted() bool {
-	return slices.ContainsFunc(c.Running(), func(i int) bool {
-		return c.App(i) != nil && !strings.Contains(c.get(i, "/metrics"), `clusterkit_state_losses_total{state="sums"} 0`)
-	})
+// countedLosses returns the sum of the losses in the metrics of the running nodes.
+func (c *meters) countedLosses() (total int) {
+	c.t.Helper()
+	for _, i := range c.Running() {
+		if c.App(i) == nil {
+			continue
+		}
+		_, rest, _ := strings.Cut(c.get(i, "/metrics"), `clusterkit_state_losses_total{state="sums"} `)
+		var count int
+		if _, err := fmt.Sscan(rest, &count); err != nil {
+			c.t.Fatalf("read the losses of node-%d: %v", i, err)
+		}
+		total += count
+	}
+	return total
 }
+
+func (c *meters) isLossCounted() bool { return c.countedLosses() > 0 }
 
 func TestState_ReachesASuccessorThroughAnotherFollower(t *testing.T) {
 	inBubble(t, func(t *testing.T) {
@@ -688,9 +700,16 @@ func TestState_APrimaryKeepsAValueThatItCannotSave(t *testing.T) {
 }
 
 func TestState_TellsOfAStopThatASlowSaveOutlasts(t *testing.T) {
+	t.Parallel()
+	for _, nodes := range []int{2, 3} {
+		t.Run(fmt.Sprint(nodes, " nodes"), func(t *testing.T) { testStopWithSlowSave(t, nodes) })
+	}
+}
+
+func testStopWithSlowSave(t *testing.T, nodes int) {
 	inBubble(t, func(t *testing.T) {
 		var isSlow atomic.Bool
-		c := newChangedMeters(t, 3, func(o *workload.StateOptions[sums]) {
+		c := newChangedMeters(t, nodes, func(o *workload.StateOptions[sums]) {
 			save := o.Save
 			o.Save = func(s sums, w io.Writer) error {
 				if isSlow.Load() && len(s) > 0 {
@@ -704,6 +723,11 @@ func TestState_TellsOfAStopThatASlowSaveOutlasts(t *testing.T) {
 		c.push(0, []sample{{Key: c.keyOf(1), Value: 1}})
 		if err := c.Stop(1); err == nil {
 			t.Error("Stop has returned nil")
+		}
+		if nodes == 2 { // The other node may lack a quorum.
+			isSlow.Store(false)
+			time.Sleep(5 * time.Second)
+			must(t, c.Start(1))
 		}
 		if c.read(0, question{}); !c.isLossCounted() {
 			t.Error("the metrics show no loss")
@@ -739,43 +763,81 @@ func TestState_NestedStatesDoNotAbortASplit(t *testing.T) {
 	})
 }
 
-func TestState_TellsOfACrashAfterSaveHasFailed(t *testing.T) {
-	for name, test := range map[string]struct{ splits, recovers bool }{
-		"it still fails":           {},
-		"the partition has split":  {splits: true},
-		"it has succeeded in time": {recovers: true},
+func TestState_TellsOfALossAfterSaveHasFailed(t *testing.T) {
+	t.Parallel()
+	for name, test := range map[string]struct {
+		isCut, splits, splitPanics, recovers, crashes bool
+	}{
+		"the primary crashes":             {crashes: true},
+		"it crashes after a split":        {splits: true, crashes: true},
+		"it reaches only one follower":    {isCut: true, crashes: true},
+		"Split panics":                    {splits: true, splitPanics: true},
+		"Save succeeds before that crash": {recovers: true, crashes: true},
 	} {
 		t.Run(name, func(t *testing.T) {
 			inBubble(t, func(t *testing.T) {
-				var isBroken atomic.Bool
+				var saveFails, splitPanics atomic.Bool
 				c := newChangedMeters(t, 3, func(o *workload.StateOptions[sums]) {
-					save := o.Save
+					save, split := o.Save, o.Split
 					o.Save = func(s sums, w io.Writer) error {
-						if isBroken.Load() && len(s) > 0 {
+						if saveFails.Load() && len(s) > 0 {
 							return errors.New("unsupported value")
 						}
 						return save(s, w)
 					}
+					o.Split = func(s sums, moves func(string) bool) sums {
+						if len(s) > 0 && splitPanics.Swap(false) {
+							panic("a bug")
+						}
+						return split(s, moves)
+					}
 				})
 				time.Sleep(time.Second)
-				isBroken.Store(true)
-				key := c.keyOf(1)
-				c.push(0, []sample{{Key: key, Value: 1}})
+				saveFails.Store(true)
+				splitPanics.Store(test.splitPanics)
+				if test.isCut {
+					c.Cut(1, 2)
+				}
+				samples := slices.DeleteFunc(oneEach(), func(s sample) bool { return c.ownerOf(s.Key) != 1 })
+				c.push(0, samples)
 				time.Sleep(2 * time.Second)
 				if test.splits {
 					c.split(12)
 				}
 				if test.recovers {
-					isBroken.Store(false)
+					saveFails.Store(false)
 					time.Sleep(time.Second)
 				}
-				c.Kill(1)
-				time.Sleep(time.Second)
-				sum, isCounted := c.read(0, question{})[key], c.isLossCounted()
-				if (sum == 1) != test.recovers || isCounted == test.recovers {
-					t.Errorf("the sum is %d, and the metrics show a loss: %v", sum, isCounted)
+				if test.crashes {
+					c.Kill(1)
+					c.Heal()
+				}
+				time.Sleep(5 * time.Second)
+				found, lost := c.read(0, question{}), make(map[string]bool)
+				for _, s := range samples {
+					p, err := c.Node(0).GetPartition(s.Key)
+					if must(t, err); found[s.Key] == 0 {
+						lost[p.ID] = true
+					}
+				}
+				if counted := c.countedLosses(); counted != len(lost) || (counted == 0) != test.recovers {
+					t.Errorf("%d partitions have lost a sample, and the metrics count %d", len(lost), counted)
 				}
 			})
 		})
 	}
+}
+
+func TestState_CountsNoLossIfTheCrashedPrimaryReturnsBeforeItsSuccessorBegins(t *testing.T) {
+	inBubble(t, func(t *testing.T) {
+		c := newMeters(t, 2)
+		c.push(0, oneEach())
+		time.Sleep(time.Second)
+		c.Kill(1)
+		time.Sleep(5 * time.Second) // Without a quorum, no role moves.
+		must(t, c.Start(1))
+		if c.expect(0, 1, 1); c.isLossCounted() {
+			t.Error("the metrics show a loss")
+		}
+	})
 }

@@ -42,8 +42,8 @@ type summary struct {
 	isFinal bool
 	// isClosed means that the state's primary had closed it. Unless it is final too, the epoch may have resumed.
 	isClosed bool
-	// primary is the hash of the ID of that primary.
-	primary uint64
+	// primary is the hash of the ID of that primary, and process is its incarnation.
+	primary, process uint64
 	// partitions is the number of partitions to which the state belongs. It may have doubled since.
 	partitions int
 }
@@ -72,7 +72,9 @@ func (s summary) missedChanges(t *topology.Topology, epoch uint64, withheld map[
 	}
 	n := t.Nodes[i]
 	reason, wasAsked := withheld[n.ID]
-	hasCrashed := n.State == topology.NodeDown && n.Reason != topology.DownStopped && n.RestartTTL == 0
+	// A stop moves the roles while the process runs, so one that has been replaced before that has crashed.
+	hasCrashed := n.Incarnation != s.process ||
+		(n.State == topology.NodeDown && n.Reason != topology.DownStopped && n.RestartTTL == 0)
 	switch {
 	case reason != nil:
 		return fmt.Errorf("its last primary has not handed it over: %w", reason)
@@ -86,6 +88,8 @@ func (s summary) missedChanges(t *topology.Topology, epoch uint64, withheld map[
 type checkpoint struct {
 	summary
 	pieces [][]byte
+	// unsaved is set only in the messages of kindDescribe. See shard.unsaved.
+	unsaved version
 }
 
 func (c *checkpoint) bytes() (size int64) {

@@ -23,18 +23,19 @@ type header struct {
 	// Partition is the subject of a request. The receiver first waits for the Topology version.
 	Partition, Partitions             int32
 	Topology, Epoch, Changes, Primary uint64
+	Process                           uint64
+	UnsavedEpoch, UnsavedChanges      uint64
 }
 
 type kind byte
 
 const (
-	kindDescribe kind = iota + 1 // asks for the summary of the shard
+	kindDescribe kind = iota + 1 // asks for the summary of the shard; both nodes tell their unsaved version
 	kindFetch                    // asks for a checkpoint, which has the zero version if the shard is empty
 	kindStore                    // brings a checkpoint
 	kindOK
 	kindFailed
 	kindCannotSave // the node has a value, but its Save fails
-	kindUnsaved    // brings only the version of a value for which Save has failed
 )
 
 var (
@@ -49,7 +50,8 @@ func encode(k kind, partition int, topologyVersion uint64, c *checkpoint) exchan
 	}
 	h.Partitions = int32(c.partitions) //#nosec G115 -- at most topology.MaxPartitions
 	h.IsFinal, h.Epoch, h.Changes = c.isFinal, c.version.epoch, c.version.changes
-	h.IsClosed, h.Primary = c.isClosed, c.primary
+	h.IsClosed, h.Primary, h.Process = c.isClosed, c.primary, c.process
+	h.UnsavedEpoch, h.UnsavedChanges = c.unsaved.epoch, c.unsaved.changes
 	first, _ := binary.Append(nil, binary.LittleEndian, h) // The size is fixed.
 	return slices.Concat([][]byte{first}, c.pieces)
 }
@@ -61,8 +63,9 @@ func decode(m exchange.Message) (h header, _ *checkpoint, _ error) {
 	}
 	c := &checkpoint{summary: summary{
 		version: version{epoch: h.Epoch, changes: h.Changes}, isFinal: h.IsFinal, partitions: int(h.Partitions),
-		isClosed: h.IsClosed, primary: h.Primary,
+		isClosed: h.IsClosed, primary: h.Primary, process: h.Process,
 	}}
+	c.unsaved = version{epoch: h.UnsavedEpoch, changes: h.UnsavedChanges}
 	if c.pieces = m[1:]; len(m[0]) > size {
 		c.pieces = slices.Concat([][]byte{m[0][size:]}, m[1:])
 	}
@@ -104,7 +107,7 @@ func (s *Store[T]) serve(ctx context.Context, request exchange.Message) exchange
 	switch h.Kind {
 	case kindDescribe:
 		own, _ := sh.describe()
-		return encode(kindOK, 0, 0, &checkpoint{summary: own})
+		return encode(kindOK, 0, 0, &checkpoint{summary: own, unsaved: sh.noteUnsaved(c.unsaved)})
 	case kindFetch:
 		if c, err = s.snapshot(ctx, sh); err != nil && ctx.Err() == nil {
 			return failure(kindCannotSave, err)
@@ -116,9 +119,6 @@ func (s *Store[T]) serve(ctx context.Context, request exchange.Message) exchange
 		if !s.accept(sh, c) {
 			return failure(kindFailed, errNoReplica)
 		}
-		return encode(kindOK, 0, 0, nil)
-	case kindUnsaved:
-		sh.noteUnsaved(c.version)
 		return encode(kindOK, 0, 0, nil)
 	default:
 		return failure(kindFailed, fmt.Errorf("the request has the unknown kind %d", h.Kind))

@@ -112,7 +112,7 @@ func (s *Store[T]) open(ctx context.Context, sh *shard[T], epoch uint64, partiti
 		return err
 	}
 	loss := c.missedChanges(t, epoch, withheld)
-	if loss == nil && sh.lacksUnsaved(c.version) {
+	if loss == nil && sh.newestUnsaved().isNewer(c.version) {
 		loss = errUnsaved
 	}
 	if c.version == lost || (c.version == version{} && s.mayHaveHadState(sh.index)) {
@@ -125,6 +125,7 @@ func (s *Store[T]) open(ctx context.Context, sh *shard[T], epoch uint64, partiti
 	}
 	opened := summary{
 		version: version{epoch: epoch}, partitions: partitions, primary: xxhash.Sum64String(s.config.NodeID),
+		process: s.config.Node.Incarnation(),
 	}
 	if ctx.Err() != nil || !sh.open(value, opened, c) {
 		return errSuperseded
@@ -163,6 +164,7 @@ func (s *Store[T]) fetchNewest(
 			c, err := s.ask(askCtx, n.ID, kindDescribe, sh.index, nil)
 			if answers[i] = (answer{node: n.ID, err: err}); err == nil {
 				answers[i].summary = c.summary
+				sh.noteUnsaved(c.unsaved)
 			}
 		})
 	}

@@ -101,7 +101,7 @@ func (c *sender[T]) startRound(ctx context.Context) (saving time.Duration) {
 		s.config.Go(func() {
 			defer s.config.InTransit.remove(to.node, weight)
 			if saveErr != nil { // If this node crashes now, the follower reports the loss. The next round repeats it.
-				_, _ = s.ask(ctx, to.node, kindUnsaved, c.shard.index, &checkpoint{summary: current})
+				_, _ = s.ask(ctx, to.node, kindDescribe, c.shard.index, &checkpoint{unsaved: current.version})
 			}
 			if saved == nil {
 				c.finish(ctx, to, version{}, began, saveErr)

@@ -3,6 +3,7 @@ package state
 import (
 	"context"
 	"fmt"
+	"sync"
 	"sync/atomic"
 
 	"github.com/skshohagmiah/clusterkit/internal/topology"
@@ -22,6 +23,11 @@ type shard[T any] struct {
 	// paused, if it is not nil, is closed at the end of a split. No access begins until then.
 	paused atomic.Pointer[chan struct{}]
 
+	// unsaved is the newest version that a primary has failed to save. An older state lacks more than an interval.
+	// It has its own lock, so that a change of it waits for no call of the application.
+	unsaved   version
+	unsavedMu sync.Mutex
+
 	// Only the partition's hook uses these. endCheckpoints ends the checkpoints of the current promotion, or is nil.
 	// openEpoch is the epoch in which that has opened the value, or 0 once it is closed.
 	endCheckpoints context.CancelFunc
@@ -36,8 +42,6 @@ type shard[T any] struct {
 	saved    *checkpoint
 	// isOpen means that the application may use value.
 	isOpen bool
-	// unsaved is the newest version that a primary has failed to save. An older state lacks more than an interval.
-	unsaved version
 }
 
 // obstacle is the reason to repeat an access.
@@ -130,21 +134,18 @@ func (sh *shard[T]) accept(c *checkpoint, isWanted func() bool) bool {
 	return true
 }
 
-// noteUnsaved records a version that the primary cannot save.
-func (sh *shard[T]) noteUnsaved(v version) {
-	sh.mu.Lock()
-	defer sh.mu.Unlock()
+// noteUnsaved records a version that a primary has failed to save, or none if v is zero. It returns the newest one.
+func (sh *shard[T]) noteUnsaved(v version) version {
+	sh.unsavedMu.Lock()
+	defer sh.unsavedMu.Unlock()
 	if v.isNewer(sh.unsaved) {
 		sh.unsaved = v
 	}
+	return sh.unsaved
 }
 
-// lacksUnsaved reports whether a primary has failed to save a later state than v.
-func (sh *shard[T]) lacksUnsaved(v version) bool {
-	sh.mu.RLock()
-	defer sh.mu.RUnlock()
-	return sh.unsaved.isNewer(v)
-}
+// newestUnsaved returns the newest version that a primary has failed to save, as far as this node knows.
+func (sh *shard[T]) newestUnsaved() version { return sh.noteUnsaved(version{}) }
 
 // setCheckpoint replaces the content of the shard with c, which may be nil. The caller holds sh.mu.
 func (sh *shard[T]) setCheckpoint(c *checkpoint) {

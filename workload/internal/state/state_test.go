@@ -14,8 +14,10 @@ import (
 func TestProtocol_NeverChanges(t *testing.T) {
 	golden.Constants(t, "testdata/v1-constants.golden", "protocol.go", "protocolPrefix", "kind")
 	golden.Binary(t, "testdata/v1-messages.golden", encode(kindStore, 3, 300, &checkpoint{
-		summary: summary{version: version{epoch: 7, changes: 9}, isClosed: true, primary: 5, partitions: 16},
-		pieces:  [][]byte{[]byte("saved")},
+		summary: summary{
+			version: version{epoch: 7, changes: 9}, isClosed: true, primary: 5, process: 6, partitions: 16,
+		},
+		pieces: [][]byte{[]byte("saved")}, unsaved: version{epoch: 8, changes: 10},
 	})...)
 }
 
@@ -59,6 +61,7 @@ func TestMissedChanges(t *testing.T) {
 	closed := ofA
 	closed.isClosed = true
 	running := topology.Node{ID: "a", State: topology.NodeActive}
+	restarted := topology.Node{ID: "a", State: topology.NodeActive, Incarnation: 2}
 	crashed := topology.Node{ID: "a", State: topology.NodeDown, Reason: topology.DownCrash}
 	stopped := topology.Node{ID: "a", State: topology.NodeDown, Reason: topology.DownStopped}
 	stopping := topology.Node{ID: "a", State: topology.NodeDown, Reason: topology.DownSilence, RestartTTL: time.Second}
@@ -71,6 +74,8 @@ func TestMissedChanges(t *testing.T) {
 	}{
 		"the primary has crashed":                {ofA, crashed, 8, nil, false},
 		"and a follower is silent":               {ofA, crashed, 8, map[string]error{"b": silent}, false},
+		"it has crashed and returned":            {ofA, restarted, 8, nil, false},
+		"it runs, but has lost its replica":      {ofA, running, 8, nil, true},
 		"the primary has answered":               {ofA, running, 8, map[string]error{"a": nil}, false},
 		"the primary is silent":                  {ofA, running, 8, map[string]error{"a": silent}, true},
 		"it is silent after a handover":          {closed, running, 8, map[string]error{"a": silent}, false},

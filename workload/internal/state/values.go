@@ -98,7 +98,7 @@ func (s *Store[T]) Split(ctx context.Context, fromIndex, intoIndex int, locate f
 	defer from.mu.Unlock()
 	into.mu.Lock()
 	defer into.mu.Unlock()
-	into.unsaved = from.unsaved
+	into.noteUnsaved(from.newestUnsaved())
 	if !from.hasValue {
 		into.setCheckpoint(from.saved)
 		return nil
@@ -115,6 +115,9 @@ func (s *Store[T]) Split(ctx context.Context, fromIndex, intoIndex int, locate f
 			return nil
 		}
 		s.config.Logger.Error("a state cannot be split", "partition", fromIndex, "error", errors.Join(err, saveErr))
+	}
+	if saveErr != nil { // Both partitions continue from the checkpoint of a follower.
+		into.noteUnsaved(from.noteUnsaved(from.version))
 	}
 	from.setCheckpoint(whole)
 	into.setCheckpoint(whole)
