@@ -170,11 +170,12 @@ class Client:
 
     def __init__(self, seeds, *, tls=None, token=None, insecure_token=False, service="http", plain_service=False,
                  hash_tags=False, timeout=10):
+        seeds = seeds if isinstance(seeds, str) else list(seeds)
         if isinstance(seeds, str) or not seeds or any("/" in seed for seed in seeds):
             raise ValueError('seeds is %r: pass a list such as ["10.0.0.1:8080"]' % (seeds,))
         self.document = None  # The latest topology. It is replaced, and never modified.
         self._pid = os.getpid()  # The child of a fork has none of the threads, and shares the parent's connections.
-        self._seeds, self._tls, self._insecure_token = list(seeds), tls, insecure_token
+        self._seeds, self._tls, self._insecure_token = seeds, tls, insecure_token
         self._token = token and token.strip()  # A file ends with a newline.
         self._service, self._service_tls, self._hash_tags = service, None if plain_service else tls, hash_tags
         self._refresh, self._closed = threading.Event(), threading.Event()
