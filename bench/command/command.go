@@ -181,7 +181,9 @@ func (p program) parse(line []string, env *Env, output *outputFlags) (Run, error
 	}
 	err = flags.checkRanges()
 	if flags.NArg() > 0 {
-		err = fmt.Errorf("unexpected argument %q: see %s -help", flags.Arg(0), flags.Name())
+		// The argument may be a URL or the value of a header, with credentials.
+		err = fmt.Errorf("unexpected argument at position %d: quote a value that has spaces, or see %s -help",
+			len(line)-flags.NArg(), flags.Name())
 	}
 	p.exitStatus(err)
 	return run, err

@@ -1,6 +1,7 @@
 package command
 
 import (
+	"net/url"
 	"regexp"
 	"strings"
 )
@@ -8,11 +9,10 @@ import (
 var (
 	flagWithValue = regexp.MustCompile(`^--?[\w-]+=`)
 	userInfo      = regexp.MustCompile(`://[^/?]*@`)
-	query         = regexp.MustCompile(`(?s)(://[^?]*\?).*`)
 )
 
 // titleOf returns the command line for the top of a report. People share reports, so it hides whatever may have
-// credentials: a body, the value of a header, and the user, password and query of a URL.
+// credentials: a body, a header, the user of a URL, and all of -url but its scheme and host.
 func titleOf(args []string) string {
 	shown, previous := []string{"bench"}, ""
 	for _, arg := range args {
@@ -33,14 +33,14 @@ func hideCredentials(flag, value string) string {
 	switch {
 	case value == "" || strings.HasPrefix(value, "@"): // It names a file.
 		return value
-	case flag == "body":
+	case flag == "body" || flag == "header":
 		return "…"
-	case flag == "header":
-		if name, _, ok := strings.Cut(value, ":"); ok {
-			return name + ":…"
+	case flag == "url":
+		if u, err := url.Parse(value); err == nil && u.Host != "" {
+			return u.Scheme + "://" + u.Host + "/…"
 		}
 		return "…"
 	default:
-		return query.ReplaceAllString(userInfo.ReplaceAllString(value, "://…@"), "${1}…")
+		return userInfo.ReplaceAllString(value, "://…@")
 	}
 }

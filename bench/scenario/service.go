@@ -35,7 +35,7 @@ type service struct {
 	// prepare sets these.
 	templates []*workload.Template
 	tls       *tls.Config
-	client    *http.Client
+	transport *http.Transport
 }
 
 // serviceFlags are the flags that need -url.
@@ -80,11 +80,8 @@ func (s *service) prepare(flags command.Flags) error {
 	case s.timeout == 0:
 		return errors.New("-timeout is 0: use a positive duration")
 	}
-	s.client = &http.Client{
-		// The transport uses no proxy and only HTTP/1.1, so each request in flight has its own direct connection.
-		Transport:     &http.Transport{TLSClientConfig: s.tls, MaxIdleConnsPerHost: maxOpenLoopWorkers},
-		CheckRedirect: func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse },
-	}
+	// The transport uses no proxy and only HTTP/1.1, so each request in flight has its own direct connection.
+	s.transport = &http.Transport{TLSClientConfig: s.tls, MaxIdleConnsPerHost: maxOpenLoopWorkers}
 	return nil
 }
 
@@ -192,27 +189,24 @@ func (s *service) keys(count int) workload.Keys {
 }
 
 // send sends one request, and reads the whole response. The status is 0 unless that has arrived.
+//
+// The error goes into the report, so it quotes neither the URL, as that of an http.Client would, nor the response,
+// which may repeat the credentials of the request.
 func (s *service) send(ctx context.Context, template *workload.Template, key string) (status int, err error) {
 	request, err := template.Request(ctx, key)
 	if err != nil {
 		return 0, err
 	}
-	response, err := s.client.Do(request)
+	response, err := s.transport.RoundTrip(request)
 	if err != nil {
-		return 0, errors.Unwrap(err) // Do returns a *url.Error, which would put the URL's credentials into the report.
+		return 0, err
 	}
 	defer func() { _ = response.Body.Close() }()
-	var start []byte
-	isSuccess := response.StatusCode/100 == 2 || slices.Contains(s.accepted, response.StatusCode)
-	if !isSuccess {
-		const quotedBytes = 100 // Every failed sample keeps its error.
-		start, err = io.ReadAll(io.LimitReader(response.Body, quotedBytes))
+	if _, err := io.Copy(io.Discard, response.Body); err != nil {
+		return 0, fmt.Errorf("read the response: %w", err)
 	}
-	if _, restErr := io.Copy(io.Discard, response.Body); err != nil || restErr != nil {
-		return 0, fmt.Errorf("read the response: %w", cmp.Or(err, restErr))
-	}
-	if !isSuccess {
-		err = fmt.Errorf("status %d: %q", response.StatusCode, strings.TrimSpace(string(start)))
+	if response.StatusCode/100 != 2 && !slices.Contains(s.accepted, response.StatusCode) {
+		err = fmt.Errorf("status %d", response.StatusCode)
 	}
 	return response.StatusCode, err
 }

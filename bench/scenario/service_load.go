@@ -37,7 +37,7 @@ func (o *runOptions) measureService(ctx context.Context, env *command.Env, flags
 	if err := o.service.prepare(flags); err != nil {
 		return err
 	}
-	defer o.service.client.CloseIdleConnections()
+	defer o.service.transport.CloseIdleConnections()
 	var unreachable []error
 	for _, template := range o.service.templates {
 		if err := o.service.connect(ctx, template); err != nil {

@@ -66,7 +66,7 @@ func TestRunURL_CountsEachOutcomeUntilAnInterrupt(t *testing.T) {
 	checkFigures(t, results, "GET, 1 caller: ", map[string]float64{
 		"status 200": 5, "status 307": 1, "status 429": 1, "status 503": 2, "connection failed": 1, "failed": 4,
 	})
-	for _, want := range []string{"p99", "longest gap", "an interrupt ended", `status 503: "no owner"`, "MISSED"} {
+	for _, want := range []string{"p99", "longest gap", "an interrupt ended", "error: status 503", "MISSED"} {
 		if text := results.String(); !strings.Contains(text, want) || strings.Contains(text, "2 callers") {
 			t.Errorf("want only the first load, with %q:\n%s", want, text)
 		}
@@ -115,23 +115,39 @@ func TestRunURL_SendsTheTemplateOverTLSPastAServerThatHangs(t *testing.T) {
 }
 
 func TestRunURL_ReportsNoCredentialsOfAFailedRequest(t *testing.T) {
-	ctx, interrupt := context.WithCancel(t.Context())
-	defer interrupt()
-	var received atomic.Int64
-	server := httptest.NewServer(http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) {
-		if received.Add(1) == 2 {
-			interrupt()
-			<-r.Context().Done()
-		}
-		panic(http.ErrAbortHandler) // It closes the connection.
-	}))
-	defer server.Close()
-	address := "http://secret@" + server.Listener.Addr().String() + "/?token=secret"
-	results, err := runInProcess(ctx, t, "-url", address, "-callers", "1", "-duration", "1h")
-	must(t, err)
-	if text := fmt.Sprint(results, results.FailedChecks()); strings.Contains(text, "secret") ||
-		!strings.Contains(text, "The first error: ") {
-		t.Errorf("want the error without the credentials:\n%s", text)
+	for name, respond := range map[string]http.HandlerFunc{
+		"a closed connection": func(http.ResponseWriter, *http.Request) { panic(http.ErrAbortHandler) },
+		"a redirect": func(w http.ResponseWriter, r *http.Request) {
+			http.Redirect(w, r, "/total/?"+r.URL.RawQuery, http.StatusTemporaryRedirect)
+		},
+		"an invalid location": func(w http.ResponseWriter, r *http.Request) {
+			w.Header().Set("Location", "/%zz?"+r.URL.RawQuery)
+			w.WriteHeader(http.StatusFound)
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			ctx, interrupt := context.WithCancel(t.Context())
+			defer interrupt()
+			var received atomic.Int64
+			server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+				if user, password, _ := r.BasicAuth(); user != "secret" || password != "secret/" {
+					t.Errorf("the request has the user %q and the password %q", user, password)
+				}
+				if received.Add(1) == 2 {
+					interrupt()
+					<-r.Context().Done()
+				}
+				respond(w, r)
+			}))
+			defer server.Close()
+			address := "http://secret:secret%2F@" + server.Listener.Addr().String() + "/total?token=secret"
+			results, err := runInProcess(ctx, t, "-url", address, "-callers", "1", "-duration", "1h")
+			must(t, err)
+			text := fmt.Sprint(results, results.FailedChecks())
+			if strings.Contains(text, "secret") || !strings.Contains(text, "The first error: ") {
+				t.Errorf("want the error without the credentials:\n%s", text)
+			}
+		})
 	}
 }
 

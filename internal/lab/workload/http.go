@@ -146,6 +146,10 @@ func (t *Template) Request(ctx context.Context, key string) (*http.Request, erro
 			request.Header.Add(name, fill(value, key))
 		}
 	}
+	if user := request.URL.User; user != nil && request.Header.Get("Authorization") == "" {
+		password, _ := user.Password()
+		request.SetBasicAuth(user.Username(), password) // An http.Transport would not send them.
+	}
 	request.Host = cmp.Or(request.Header.Get("Host"), request.Host) // Package http ignores that header.
 	return request, nil
 }
