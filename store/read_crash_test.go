@@ -2,10 +2,12 @@ package store_test
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"testing"
 	"time"
 
+	"github.com/skshohagmiah/clusterkit"
 	"github.com/skshohagmiah/clusterkit/store"
 )
 
@@ -115,26 +117,30 @@ func (l *lab) crashAfterFailedWrites(prefix string) (key string) {
 func TestRead_OfAFailedWriteWaitsBrieflyAfterACrash(t *testing.T) {
 	run(t, setup{partitions: 6}, func(t *testing.T, l *lab) {
 		defer l.setMinimum(2)
-		var key string // Only its former primary has the change.
-		for crashes := 0; key == ""; crashes++ {
-			if crashes == 10 {
-				t.Fatal("no partition has kept its primary")
-			}
+		for crashes := range 10 {
 			l.setMinimum(2)
-			l.awaitEquality(time.Minute)
 			l.awaitHealth()
 			l.setMinimum(3) // No repair can begin.
-			key = l.crashAfterFailedWrites(fmt.Sprint("order", crashes, "-"))
+			key := l.crashAfterFailedWrites(fmt.Sprint("order", crashes, "-"))
+			if key == "" { // Only the former primary has the change.
+				continue
+			}
+			primary, _ := l.roles(l.partitionOf(key))
+			ctx, cancel := context.WithTimeout(t.Context(), 100*time.Millisecond)
+			err := l.App(primary).Read(ctx, key, func(int) error { return nil })
+			cancel()
+			if errors.Is(err, clusterkit.ErrNotPrimary) { // The role has moved for balance.
+				continue
+			}
+			if !errors.Is(err, context.DeadlineExceeded) {
+				t.Errorf("the read has not waited for the repair: %v", err)
+			}
+			l.await("the key is readable", 5*time.Second, func() bool {
+				_, err := l.read(key)
+				return err == nil
+			})
+			return
 		}
-		primary, _ := l.roles(l.partitionOf(key))
-		ctx, cancel := context.WithTimeout(t.Context(), 100*time.Millisecond)
-		defer cancel()
-		if err := l.App(primary).Read(ctx, key, func(int) error { return nil }); err == nil {
-			t.Error("the read has not waited for the repair")
-		}
-		l.await("the key is readable", 5*time.Second, func() bool {
-			_, err := l.read(key)
-			return err == nil
-		})
+		t.Error("no partition has kept its primary")
 	})
 }
