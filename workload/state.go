@@ -65,7 +65,8 @@ type State[T any] struct{ store *state.Store[T] }
 // Run or Shutdown for large states. If the time ends first, or Save fails or hangs in a move, the successor continues
 // from its checkpoint. So it does if the cluster replaces a running primary that reaches no follower, or if a primary
 // crashes while its Save fails. The successor then logs an error, and counts that in clusterkit_state_losses_total,
-// which fires the alert ClusterKitDataLost.
+// which fires the alert ClusterKitDataLost. Any other crash, or a primary that is cut off from all nodes, is reported
+// only as a failover, even if its Save was hanging.
 //
 // If no copy is left, the partition starts empty. The node then calls StateOptions.OnLoss, and reports it in the same
 // way. That also happens after a graceful stop if no other node could take the partition.
