@@ -199,6 +199,8 @@ func (p program) execute(ctx context.Context, run Run, env *Env, output outputFl
 	results.Finish()
 	if len(results.Series)+len(results.Checks)+len(results.Notes) > 0 {
 		_, _ = fmt.Fprint(p.stdout, results)
+	} else if err != nil { // A report would have only the error, which may quote a mistyped flag with credentials.
+		return errors.Join(err, env.close(ctx.Err() == nil, false))
 	}
 	keepData := results.FailedChecks() != nil
 	if err != nil {

@@ -55,6 +55,19 @@ func TestProgram_ExitStatusAndOutput(t *testing.T) {
 	}
 }
 
+func TestProgram_SavesNoReportOfRefusedInput(t *testing.T) {
+	refuse := Command{Name: "refuse", Setup: func(Flags) Run {
+		return func(context.Context, *Env) error { return errors.New("the input is invalid") }
+	}}
+	var output strings.Builder
+	p := program{groups: []Group{{"Measurements", []Command{refuse}}}, stdout: &output, stderr: &output}
+	path := filepath.Join(t.TempDir(), "result.json")
+	status := p.run(t.Context(), []string{"-o", path})
+	if _, err := report.Load(path); err == nil || status != exitFailed || output.String() != "the input is invalid\n" {
+		t.Errorf("status %d and output %q; loading the report returns %v", status, &output, err)
+	}
+}
+
 func TestFlags_Validate(t *testing.T) {
 	measure := Command{Name: "measure", Setup: func(flags Flags) Run {
 		flags.Int("count", 3, "")

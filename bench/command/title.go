@@ -9,10 +9,11 @@ import (
 var (
 	flagWithValue = regexp.MustCompile(`^--?[\w-]+=`)
 	userInfo      = regexp.MustCompile(`://[^/?]*@`)
+	query         = regexp.MustCompile(`(?s)(://[^?]*\?).*`)
 )
 
 // titleOf returns the command line for the top of a report. People share reports, so it hides whatever may have
-// credentials: a body, a header, the user of a URL, and all of -url but its scheme and host.
+// credentials: a body, a header, the user and query of a URL, and all of -url but its scheme and host.
 func titleOf(args []string) string {
 	shown, previous := []string{"bench"}, ""
 	for _, arg := range args {
@@ -41,6 +42,6 @@ func hideCredentials(flag, value string) string {
 		}
 		return "…"
 	default:
-		return userInfo.ReplaceAllString(value, "://…@")
+		return query.ReplaceAllString(userInfo.ReplaceAllString(value, "://…@"), "${1}…")
 	}
 }

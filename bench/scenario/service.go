@@ -199,14 +199,24 @@ func (s *service) send(ctx context.Context, template *workload.Template, key str
 	}
 	response, err := s.transport.RoundTrip(request)
 	if err != nil {
-		return 0, err
+		return 0, withoutResponse(err)
 	}
 	defer func() { _ = response.Body.Close() }()
 	if _, err := io.Copy(io.Discard, response.Body); err != nil {
-		return 0, fmt.Errorf("read the response: %w", err)
+		return 0, fmt.Errorf("read the response: %w", withoutResponse(err))
 	}
 	if response.StatusCode/100 != 2 && !slices.Contains(s.accepted, response.StatusCode) {
 		err = fmt.Errorf("status %d", response.StatusCode)
 	}
 	return response.StatusCode, err
+}
+
+// withoutResponse returns err if it is a failure of the connection. Any other may quote a malformed response.
+func withoutResponse(err error) error {
+	_, isOfNetwork := errors.AsType[net.Error](err) // That includes a timeout.
+	_, isOfCertificate := errors.AsType[*tls.CertificateVerificationError](err)
+	if isOfNetwork || isOfCertificate || errors.Is(err, io.EOF) || errors.Is(err, io.ErrUnexpectedEOF) {
+		return err
+	}
+	return errors.New("no valid HTTP response has arrived")
 }

@@ -120,6 +120,12 @@ func TestRunURL_ReportsNoCredentialsOfAFailedRequest(t *testing.T) {
 		"a redirect": func(w http.ResponseWriter, r *http.Request) {
 			http.Redirect(w, r, "/total/?"+r.URL.RawQuery, http.StatusTemporaryRedirect)
 		},
+		"no HTTP": func(w http.ResponseWriter, r *http.Request) {
+			if conn, _, err := http.NewResponseController(w).Hijack(); err == nil {
+				_, _ = fmt.Fprintln(conn, r.URL)
+				_ = conn.Close()
+			}
+		},
 		"an invalid location": func(w http.ResponseWriter, r *http.Request) {
 			w.Header().Set("Location", "/%zz?"+r.URL.RawQuery)
 			w.WriteHeader(http.StatusFound)
