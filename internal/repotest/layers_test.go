@@ -119,6 +119,7 @@ var layers = []layer{
 		"transport/netutil  transport/keyed  transport/peek  util/fstree",
 		"util/fsutil",
 		"util/guard  util/interrupt  util/resources  util/switches  util/wakeup",
+		"util/setting",
 	}},
 	{name: "decisions", pure: true, rows: []string{
 		"rebalance/placement  rebalance/primaries  replica/lock/internal/queue",

@@ -42,6 +42,7 @@ var smallPackages = map[string]string{
 	// Independent packages share each of these, and no package below them all has its subject.
 	"internal/util/duration":    "the variables, the HTTP API and the CLI take the same durations",
 	"internal/util/interrupt":   "the CLI and package revert share it, and the core must not link it",
+	"internal/util/setting":     "the node, the client and the CLI must read a setting in the same way",
 	"internal/util/switches":    "rawconn, the node, the client and the server of tables read it",
 	"internal/util/textcheck":   "it is pure, and the topology, the hooks and the CLI use it",
 	"internal/util/wakeup":      "almost every package with a goroutine uses it",
