@@ -2,7 +2,6 @@ package clusterkit
 
 import (
 	"encoding/base64"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"log/slog"
@@ -17,6 +16,7 @@ import (
 
 	"github.com/skshohagmiah/clusterkit/internal/config"
 	"github.com/skshohagmiah/clusterkit/internal/util/duration"
+	"github.com/skshohagmiah/clusterkit/internal/util/setting"
 )
 
 // OptionsFromEnv reads a node's options from environment variables, so that one binary runs on a laptop, in Compose
@@ -83,9 +83,13 @@ import (
 // Without BOOTSTRAP, "node-1" creates a cluster if it is on loopback and is not told whom to join. BOOTSTRAP=false
 // forbids that.
 //
-// Commas separate the items of a list, and spaces around an item are ignored. An IPv6 address needs no brackets, so
-// "$(POD_IP):9001" works in any pod. WITHDRAW also sets ShutdownTimeout, to 21 s more, so that a longer wait for the
-// load balancer takes no time from the last requests. Above 4s, a pod therefore needs more than its default 30 s.
+// Commas or line breaks separate the items of a list. Empty items, and space around a value or an item, are ignored.
+// A file may have CRLF, a byte order mark, or UTF-16 with such a mark. A value must be final: one that still has
+// quotes, a leading ~, a ${NAME} or a # comment is refused, because only a shell would have interpreted those.
+//
+// An IPv6 address needs no brackets, so "$(POD_IP):9001" works in the manifest of any pod. WITHDRAW also sets
+// ShutdownTimeout, to 21 s more, so that a longer wait for the load balancer takes no time from the last requests.
+// Above 4s, a pod therefore needs more than its default 30 s.
 //
 // The error names every variable with a bad value, one on each line, and never quotes a secret. What the program can
 // still add, such as a secret for an address that needs one, is checked by NewClusterKit. Its error then names
@@ -175,50 +179,40 @@ func envVariables(o *Options, files *TLS) []envVariable {
 		{"ALLOWED_CIDRS", "Security.AllowedCIDRs", into(&security.AllowedCIDRs, listOf(parseText[string]))},
 		{"HTTP_NAMES", "Security.HTTPNames", into(&security.HTTPNames, listOf(parseText[string]))},
 		{"FORWARD_SERVICES", "Security.ForwardServices", into(&security.ForwardServices, listOf(parseText[string]))},
-		{"ROLES", "Security.Roles", into(&security.Roles, parseJSON)},
-		{"CLIENT_LIMITS", "Security.ClientLimits", into(&security.ClientLimits, parseJSON)},
-		{"TOTAL_CLIENT_LIMITS", "Security.TotalClientLimits", into(&security.TotalClientLimits, parseJSON)},
+		{"ROLES", "Security.Roles", into(&security.Roles, setting.ParseJSON)},
+		{"CLIENT_LIMITS", "Security.ClientLimits", into(&security.ClientLimits, setting.ParseJSON)},
+		{"TOTAL_CLIENT_LIMITS", "Security.TotalClientLimits", into(&security.TotalClientLimits, setting.ParseJSON)},
 	}
 }
 
 // source returns the variable that supplies the value: v itself, or for a secret the one that names its file.
 func (v envVariable) source() string {
 	isSecret := slices.Contains([]string{"CLUSTER_SECRET", "GOSSIP_KEYS", "AUTH_TOKEN", "ROLES"}, v.name)
-	if isSecret && os.Getenv(v.name+"_FILE") != "" {
+	if isSecret && setting.Trim(os.Getenv(v.name+"_FILE")) != "" {
 		return v.name + "_FILE"
 	}
 	return v.name
 }
 
 // read stores the variable's value in its field. The error starts with the name of the variable.
-func (v envVariable) read() (isSet bool, err error) {
-	text, source := strings.TrimSpace(os.Getenv(v.name)), v.source()
-	if source != v.name {
-		if text != "" {
-			return true, fmt.Errorf("%s and %s are both set: use one", v.name, source)
-		}
-		text, err = readFile(os.Getenv(source))
+func (v envVariable) read() (isSet bool, _ error) {
+	source := v.source()
+	text, err := setting.Variable(source)
+	switch {
+	case source == "DATA_DIR":
+		err = nil // config.New repeats the check, and says what to do with data in that directory.
+	case source != v.name && setting.Trim(os.Getenv(v.name)) != "":
+		return true, fmt.Errorf("%s and %s are both set: use one", v.name, source)
+	case source != v.name && err == nil:
+		text, err = setting.ReadFile(text)
 	}
-	if text != "" {
+	if err == nil && text != "" {
 		err = v.set(text)
 	}
 	if err != nil {
 		return true, fmt.Errorf("%s: %w", source, err)
 	}
 	return text != "", nil
-}
-
-// readFile returns the trimmed text of a file. The error omits the path, which may be a misplaced secret.
-func readFile(path string) (string, error) {
-	content, err := os.ReadFile(path) //#nosec G304 G703 -- the operator chooses the file
-	if err != nil {
-		return "", fmt.Errorf("%w: use the path of a readable file", errors.Unwrap(err))
-	}
-	text := strings.TrimSpace(string(content))
-	if text == "" {
-		return "", errors.New("the file is empty")
-	}
-	return text, nil
 }
 
 // nameVariables adds the variable to each of the joined errors of config.New, which start with their field. It drops
@@ -254,11 +248,11 @@ func into[T any](field *T, parse func(string) (T, error)) func(string) error {
 	}
 }
 
-// listOf returns a parser for items that commas separate.
+// listOf returns a parser for a list of items.
 func listOf[T any](parse func(string) (T, error)) func(string) ([]T, error) {
 	return func(text string) (items []T, _ error) {
-		for i, word := range strings.Split(text, ",") {
-			item, err := parse(strings.TrimSpace(word))
+		for i, word := range setting.List(text) {
+			item, err := parse(word)
 			if err != nil {
 				return nil, fmt.Errorf("item %d: %w", i+1, err)
 			}
@@ -268,10 +262,10 @@ func listOf[T any](parse func(string) (T, error)) func(string) ([]T, error) {
 	}
 }
 
-func parseText[T ~string](text string) (T, error) { return T(text), nil }
+func parseText[T ~string](text string) (T, error) { return T(setting.Trim(text)), nil }
 
 func parsePath(path string) (string, error) {
-	_, err := readFile(path)
+	_, err := setting.ReadFile(path)
 	return path, err
 }
 
@@ -333,15 +327,4 @@ func parseGossipKey(text string) ([]byte, error) {
 		return nil, errors.New("the key is not base64: create one with `clusterkit keys generate`")
 	}
 	return key, nil
-}
-
-// parseJSON rejects unknown fields, because a misspelled prefix would grant a whole table. It hides the decoder's
-// error, which could quote a token.
-func parseJSON[T any](text string) (value T, _ error) {
-	decoder := json.NewDecoder(strings.NewReader(text))
-	decoder.DisallowUnknownFields()
-	if !json.Valid([]byte(text)) || decoder.Decode(&value) != nil {
-		return value, fmt.Errorf("the JSON is malformed or has an unknown field: use the fields of %T", value)
-	}
-	return value, nil
 }

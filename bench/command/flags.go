@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/skshohagmiah/clusterkit/internal/lab/cluster"
+	"github.com/skshohagmiah/clusterkit/internal/util/setting"
 )
 
 // Flags holds the flags of a subcommand, and validates them before the subcommand runs. A number
@@ -79,7 +80,7 @@ func (f Flags) IsSet(name string) (set bool) {
 func (f Flags) Numbers(chosen *[]int, name, defaults, usage string) {
 	f.declare(name, defaults, "comma-separated "+usage, func(value string) error {
 		*chosen = nil
-		for element := range strings.SplitSeq(value, ",") {
+		for _, element := range listItems(value) {
 			number, err := strconv.Atoi(element)
 			if err != nil || number < 1 {
 				return fmt.Errorf("%q is not a positive integer", element)
@@ -88,6 +89,14 @@ func (f Flags) Numbers(chosen *[]int, name, defaults, usage string) {
 		}
 		return nil
 	})
+}
+
+// listItems returns the items of a list. A list without any has one empty item, which no flag accepts.
+func listItems(value string) []string {
+	if items := setting.List(value); len(items) > 0 {
+		return items
+	}
+	return []string{""}
 }
 
 func systemName(s cluster.System) string { return s.Name }
@@ -107,7 +116,7 @@ func List[T any](f Flags, chosen *[]T, name, defaults, usage string, options []T
 		if value == "" && f.minimum(name) == 0 {
 			return nil
 		}
-		for element := range strings.SplitSeq(value, ",") {
+		for _, element := range listItems(value) {
 			option, err := choose("name", element, options, nameOf)
 			if err != nil {
 				return err

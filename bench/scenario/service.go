@@ -18,11 +18,13 @@ import (
 	"unicode"
 
 	"github.com/skshohagmiah/clusterkit/bench/command"
+	"github.com/skshohagmiah/clusterkit/internal/auth/certs"
 	"github.com/skshohagmiah/clusterkit/internal/lab/workload"
+	"github.com/skshohagmiah/clusterkit/internal/util/setting"
 )
 
-// maxFlagFileBytes limits a file of -body, -header or -ca. Every request in flight has its own copy of the body.
-const maxFlagFileBytes = 16 << 20
+// maxBodyFileBytes limits the file of -body. Every request in flight has its own copy of the body.
+const maxBodyFileBytes = 16 << 20
 
 // service is an HTTP service of the user, as the flags of "run -url" describe it.
 type service struct {
@@ -88,7 +90,7 @@ func (s *service) prepare(flags command.Flags) error {
 func (s *service) prepareTemplates() (err error) {
 	body := s.body
 	if path, ok := strings.CutPrefix(body, "@"); ok {
-		if body, err = readFlagFile("body", path); err != nil {
+		if body, err = readBody(path); err != nil {
 			return err
 		}
 	}
@@ -99,11 +101,10 @@ func (s *service) prepareTemplates() (err error) {
 			headers = append(headers, header)
 			continue
 		}
-		text, err := readFlagFile("header", path)
+		text, err := setting.ReadFile(path)
 		if err != nil {
-			return err
+			return fmt.Errorf("-header: %s: %w", path, err)
 		}
-		text = strings.TrimPrefix(text, "\uFEFF") // Some editors begin a file with a byte order mark.
 		headers = append(headers, strings.FieldsFunc(text, func(r rune) bool { return r == '\r' || r == '\n' })...)
 	}
 	for i, address := range s.urls {
@@ -126,17 +127,14 @@ func (s *service) prepareTLS() error {
 		return errors.New("-ca and -cert apply only to TLS: use a -url with https://")
 	}
 	if s.ca != "" {
-		text, err := readFlagFile("ca", s.ca)
+		roots, err := certs.LoadCAPool(s.ca)
 		if err != nil {
-			return err
+			return fmt.Errorf("-ca: %w", err)
 		}
-		s.tls.RootCAs = x509.NewCertPool()
-		if !s.tls.RootCAs.AppendCertsFromPEM([]byte(text)) {
-			return fmt.Errorf("-ca: %s has no certificate: use a PEM file", s.ca)
-		}
+		s.tls.RootCAs = roots
 	}
 	if s.cert+s.certKey != "" {
-		certificate, err := tls.LoadX509KeyPair(s.cert, s.certKey)
+		certificate, err := certs.LoadKeyPair(s.cert, s.certKey)
 		if err != nil {
 			return fmt.Errorf("load the client certificate: %w: set -cert and -cert-key to its PEM files", err)
 		}
@@ -145,18 +143,19 @@ func (s *service) prepareTLS() error {
 	return nil
 }
 
-func readFlagFile(flag, path string) (string, error) {
+// readBody returns the exact bytes of a file, because a body need not be text.
+func readBody(path string) (string, error) {
 	file, err := os.Open(path) //#nosec G304 -- the user chooses the file
 	if err != nil {
-		return "", fmt.Errorf("-%s: %w", flag, err)
+		return "", fmt.Errorf("-body: %w", err)
 	}
 	defer func() { _ = file.Close() }()
-	content, err := io.ReadAll(io.LimitReader(file, maxFlagFileBytes+1))
+	content, err := io.ReadAll(io.LimitReader(file, maxBodyFileBytes+1))
 	if err != nil {
-		return "", fmt.Errorf("-%s: %w", flag, err)
+		return "", fmt.Errorf("-body: %w", err)
 	}
-	if len(content) > maxFlagFileBytes {
-		return "", fmt.Errorf("-%s: %s is too large: use at most %d MiB", flag, path, maxFlagFileBytes>>20)
+	if len(content) > maxBodyFileBytes {
+		return "", fmt.Errorf("-body: %s is too large: use at most %d MiB", path, maxBodyFileBytes>>20)
 	}
 	return string(content), nil
 }

@@ -3,21 +3,21 @@ package system
 import (
 	"context"
 	"fmt"
-	"os"
 	"time"
 
 	"github.com/skshohagmiah/clusterkit/client"
 	"github.com/skshohagmiah/clusterkit/internal/lab/cluster"
 )
 
-// Deployed is a table of strings in a cluster that the harness has not started. Its credentials come from the
-// environment variables of the clusterkit command: CLUSTERKIT_TOKEN, CLUSTERKIT_CA, CLUSTERKIT_CERT and CLUSTERKIT_KEY.
+// Deployed is a table of strings in a cluster that the harness has not started.
 type Deployed struct {
 	// Deployment is nil. Only faults need its other methods, and the harness injects none into such a cluster.
 	cluster.Deployment
 	// Addrs holds the HTTP addresses of one or more nodes.
 	Addrs []string
 	Table string
+	// Token, and the files CA, Cert and Key, are the client's credentials. Each may be empty.
+	Token, CA, Cert, Key string
 	// TokenInClear allows sending the token to another machine without TLS.
 	TokenInClear bool
 }
@@ -32,10 +32,9 @@ func (d Deployed) System() cluster.System {
 
 // NewClient implements cluster.Deployment. It reads one key, so that a wrong address, table or token fails immediately.
 func (d Deployed) NewClient(ctx context.Context) (cluster.Client, error) {
-	options := []client.Option{client.WithAuthToken(os.Getenv("CLUSTERKIT_TOKEN"))}
-	if ca := os.Getenv("CLUSTERKIT_CA"); ca != "" {
-		cert, key := os.Getenv("CLUSTERKIT_CERT"), os.Getenv("CLUSTERKIT_KEY")
-		options = append(options, client.WithCertificates(ca, cert, key, ""))
+	options := []client.Option{client.WithAuthToken(d.Token)}
+	if d.CA != "" {
+		options = append(options, client.WithCertificates(d.CA, d.Cert, d.Key, ""))
 	}
 	if d.TokenInClear {
 		options = append(options, client.WithInsecureToken())

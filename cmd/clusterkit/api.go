@@ -14,6 +14,7 @@ import (
 
 	"github.com/skshohagmiah/clusterkit/internal/adminclient"
 	"github.com/skshohagmiah/clusterkit/internal/auth/clientauth"
+	"github.com/skshohagmiah/clusterkit/internal/util/setting"
 )
 
 const dialTimeout = 3 * time.Second
@@ -120,25 +121,17 @@ func (f tlsFlags) explainDistrust() string {
 	return "has another authority, or refuses this client: set --ca to its current authority, and check --cert"
 }
 
-// maxTokenFileBytes limits how much of a token file is read. A token has at most 512 characters.
-const maxTokenFileBytes = 4 << 10
-
 // loadToken returns the token from --token or --token-file, or "" if neither is set. A flag precedes the
 // environment.
 func (a apiClient) loadToken() (string, error) {
 	token := a.Token
 	onlyFileIsFlag := a.TokenFile != os.Getenv("CLUSTERKIT_TOKEN_FILE") && token == os.Getenv("CLUSTERKIT_TOKEN")
 	if a.TokenFile != "" && (token == "" || onlyFileIsFlag) {
-		b, err := readPrefix(a.TokenFile, maxTokenFileBytes)
+		text, err := setting.ReadFile(a.TokenFile)
 		if err != nil {
-			// The error omits the path, which may be a misplaced token.
-			return "", fmt.Errorf("read the token file: %w: give --token-file the path of a readable file",
-				errors.Unwrap(err))
+			return "", fmt.Errorf("read the token from --token-file: %w", err)
 		}
-		token = strings.TrimSpace(string(b))
-		if token == "" {
-			return "", fmt.Errorf("the token file %s is empty", a.TokenFile)
-		}
+		token = setting.Trim(text)
 	}
 	if strings.ContainsFunc(token, func(r rune) bool { return r <= ' ' || r > '~' }) {
 		return "", errors.New("the token contains whitespace or characters other than printable ASCII: " +

@@ -168,8 +168,8 @@ func (c *splitCmd) Run(e *env) error {
 type planCmd struct {
 	apiClient
 	outputFlags
-	Add    []string       `placeholder:"NODE" help:"Assume that this node joins. Repeatable."`
-	Remove []string       `placeholder:"NODE" help:"Assume that this node leaves. Repeatable."`
+	Add    []string       `type:"list" placeholder:"NODE" help:"Assume that this node joins. Repeatable."`
+	Remove []string       `type:"list" placeholder:"NODE" help:"Assume that this node leaves. Repeatable."`
 	Weight map[string]int `placeholder:"NODE=WEIGHT" help:"Assume this node weight. Repeatable."`
 
 	ReplicationFactor int `placeholder:"3" help:"Assume this replication factor."`

@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"io/fs"
@@ -10,9 +11,11 @@ import (
 	"time"
 
 	"github.com/skshohagmiah/clusterkit/internal/auth/authority"
+	"github.com/skshohagmiah/clusterkit/internal/auth/certs"
 	"github.com/skshohagmiah/clusterkit/internal/auth/credential"
 	"github.com/skshohagmiah/clusterkit/internal/topology"
 	"github.com/skshohagmiah/clusterkit/internal/util/fsutil"
+	"github.com/skshohagmiah/clusterkit/internal/util/setting"
 )
 
 // certCmd groups the commands that create the files for Security.TLS.
@@ -95,12 +98,12 @@ func createFile(name string, b []byte) error {
 
 // loadCA reads the CA certificate and its key.
 func (d certDir) loadCA() (authority.Pair, error) {
-	var pair authority.Pair
-	var err error
-	pair.Cert, err = os.ReadFile(filepath.Join(d.Dir, caCertFile))
-	if err == nil {
-		pair.Key, err = os.ReadFile(filepath.Join(d.Dir, caKeyFile))
+	cert, certErr := certs.ReadCertificates(filepath.Join(d.Dir, caCertFile))
+	key, keyErr := setting.ReadFile(filepath.Join(d.Dir, caKeyFile))
+	if keyErr != nil {
+		keyErr = fmt.Errorf("%s: %w", filepath.Join(d.Dir, caKeyFile), keyErr)
 	}
+	pair, err := authority.Pair{Cert: cert, Key: []byte(key)}, cmp.Or(certErr, keyErr)
 	if errors.Is(err, fs.ErrNotExist) {
 		return pair, fmt.Errorf("%w: create a CA with `clusterkit cert ca`, or set --dir to its directory; "+
 			"for a client of a cluster with a secret, set --secret-file", err)
@@ -145,7 +148,7 @@ func (c *certCACmd) Run(e *env) error {
 // issueFlags are the flags shared by the commands that issue a certificate.
 type issueFlags struct {
 	certDir
-	Host   []string `placeholder:"HOST" help:"Host name or IP address at which browsers reach the HTTP API. Repeatable. Not needed between nodes."`
+	Host   []string `type:"list" placeholder:"HOST" help:"Host name or IP address at which browsers reach the HTTP API. Repeatable. Not needed between nodes."`
 	Domain string   `default:"clusterkit" help:"DNS suffix of the role names in certificates (Security.TLS.Domain)."`
 	Days   int      `default:"365" help:"Validity period in days."`
 }

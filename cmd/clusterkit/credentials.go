@@ -10,6 +10,7 @@ import (
 	"unicode"
 
 	"github.com/skshohagmiah/clusterkit/internal/auth/credential"
+	"github.com/skshohagmiah/clusterkit/internal/util/setting"
 )
 
 // This file keeps misplaced credentials out of the output, which often ends up in the log of a CI job. Suppose that an
@@ -79,7 +80,7 @@ func flagVariables() (values []string) {
 	for _, variable := range os.Environ() {
 		name, value, _ := strings.Cut(variable, "=")
 		if name == "CLUSTER_SECRET_FILE" || (strings.HasPrefix(name, "CLUSTERKIT_") && name != "CLUSTERKIT_TOKEN") {
-			values = append(values, value)
+			values = append(values, setting.Trim(value))
 		}
 	}
 	return values
@@ -95,7 +96,8 @@ func hideCredentials(w io.Writer, args []string) io.Writer {
 	}
 	line := strings.Join(slices.DeleteFunc(slices.Concat(args, flagVariables()), isFile), " ")
 	words := possibleCredentials(clusterIDFlag.ReplaceAllString(line, ""))
-	if token := os.Getenv("CLUSTERKIT_TOKEN"); len(token) >= minHiddenChars && strings.Contains(line, token) {
+	token := setting.Trim(os.Getenv("CLUSTERKIT_TOKEN"))
+	if len(token) >= minHiddenChars && strings.Contains(line, token) {
 		words = append(words, token)
 	}
 	var pairs []string

@@ -26,7 +26,7 @@ const maxParallelNodes = 16
 type debugCmd struct {
 	apiClient
 	File    string                `arg:"" optional:"" help:"File to create, or - for standard output. Default: clusterkit-debug-TIME.tar.gz."`
-	Nodes   []adminclient.Address `placeholder:"HOST:PORT" help:"Addresses of further nodes. They get the token, like --addr."`
+	Nodes   []adminclient.Address `type:"list" placeholder:"HOST:PORT" help:"Addresses of further nodes. They get the token, like --addr."`
 	Timeout time.Duration         `default:"10s" help:"How long to wait for each node."`
 }
 

@@ -11,6 +11,7 @@ import (
 
 	"github.com/skshohagmiah/clusterkit/internal/backup/archive"
 	"github.com/skshohagmiah/clusterkit/internal/util/interrupt"
+	"github.com/skshohagmiah/clusterkit/internal/util/setting"
 )
 
 // This file has the files, directories and standard streams that an operator gives to a command.
@@ -62,8 +63,12 @@ var (
 	pathWithTime = regexp.MustCompile(`^[\w.-]*[T_-]\d\d:\d\d(\D|$)`)
 )
 
-// checkLocal returns an error for a path that is meant for another host. The system would take it for a local one.
+// checkLocal returns an error for a path that is meant for another host or for a shell. The system would take it for
+// a name in the working directory.
 func checkLocal(path string) error {
+	if err := setting.Check(path); err != nil && !filepath.IsAbs(path) && !strings.HasPrefix(path, "./") {
+		return fmt.Errorf("%s: %w; if that is the name, put ./ before it", path, err)
+	}
 	if !remotePath.MatchString(path) || pathWithTime.MatchString(path) || filepath.VolumeName(path) != "" {
 		return nil
 	}

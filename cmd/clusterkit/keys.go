@@ -8,6 +8,7 @@ import (
 
 	"github.com/skshohagmiah/clusterkit/internal/auth/authority"
 	"github.com/skshohagmiah/clusterkit/internal/auth/credential"
+	"github.com/skshohagmiah/clusterkit/internal/util/setting"
 )
 
 // secretFlag gives a command the cluster's secret. It reads the nodes' variables too, so that a command needs no flag
@@ -17,39 +18,29 @@ type secretFlag struct {
 }
 
 // hasSecret reports whether the user has given a secret.
-func (f secretFlag) hasSecret() bool { return f.SecretFile != "" || os.Getenv("CLUSTER_SECRET") != "" }
-
-// maxSecretFileBytes limits how much of a secret's file is read. A secret has 44 characters.
-const maxSecretFileBytes = 4 << 10
+func (f secretFlag) hasSecret() bool {
+	return f.SecretFile != "" || setting.Trim(os.Getenv("CLUSTER_SECRET")) != ""
+}
 
 // loadSecrets returns at least one secret. Its errors omit the path, which may be a misplaced secret.
 func (f secretFlag) loadSecrets() ([]credential.Secret, error) {
 	if !f.hasSecret() {
 		return nil, errors.New("the command needs the cluster's secret: set --secret-file or CLUSTER_SECRET_FILE")
 	}
-	source, text := "CLUSTER_SECRET", os.Getenv("CLUSTER_SECRET")
+	source := "CLUSTER_SECRET"
+	text, err := setting.Variable(source)
 	if f.SecretFile != "" {
-		content, err := readPrefix(f.SecretFile, maxSecretFileBytes)
-		if err != nil {
-			return nil, fmt.Errorf("--secret-file: %w: use the path of a readable file", errors.Unwrap(err))
-		}
-		source, text = "--secret-file", string(content)
+		source = "--secret-file"
+		text, err = setting.ReadFile(f.SecretFile)
+	}
+	if err != nil {
+		return nil, fmt.Errorf("%s: %w", source, err)
 	}
 	secrets, err := credential.ParseSecrets(text)
 	if err != nil {
 		return nil, fmt.Errorf("%s: %w", source, err)
 	}
 	return secrets, nil
-}
-
-// readPrefix returns at most limit bytes of a file. The error is an *os.PathError.
-func readPrefix(path string, limit int64) ([]byte, error) {
-	f, err := os.Open(path) //#nosec G304 -- the operator chooses the file
-	if err != nil {
-		return nil, err
-	}
-	defer func() { _ = f.Close() }()
-	return io.ReadAll(io.LimitReader(f, limit))
 }
 
 // keysCmd groups the commands for the cluster's secret.
@@ -70,7 +61,7 @@ func (c *keysGenerateCmd) Run(e *env) error {
 type keysShowCmd struct {
 	secretFlag
 	Part string   `arg:"" optional:"" enum:"all,ca,token" default:"all" help:"What to print: all, ca or token."`
-	Host []string `placeholder:"HOST" help:"Name, IP address or network under which clients reach the nodes. A name includes its subdomains. Repeatable. Default: all private IP addresses."`
+	Host []string `type:"list" placeholder:"HOST" help:"Name, IP address or network under which clients reach the nodes. A name includes its subdomains. Repeatable. Default: all private IP addresses."`
 }
 
 // Help implements kong.HelpProvider.

@@ -187,18 +187,8 @@ func newParser(stdout, stderr io.Writer) (*kong.Kong, error) {
 		kong.ConfigureHelp(kong.HelpOptions{Compact: true, NoExpandSubcommands: true, WrapUpperBound: 100}),
 		kong.TypeMapper(reflect.TypeFor[time.Duration](), kong.MapperFunc(decodeDuration)),
 		kong.KindMapper(reflect.String, kong.MapperFunc(decodeExactString)),
+		kong.NamedMapper("list", kong.MapperFunc(decodeList)),
 	)
-}
-
-// decodeExactString replaces kong's mapper for strings, which changes the bytes that are not UTF-8. A command
-// would then write or delete another key. See findings/kong-replaces-invalid-utf8.sh.
-func decodeExactString(ctx *kong.DecodeContext, target reflect.Value) error {
-	token, err := ctx.Scan.PopValue("string")
-	if err != nil {
-		return err
-	}
-	target.SetString(fmt.Sprint(token.Value))
-	return nil
 }
 
 // versionLine is the output of "clusterkit version" and "clusterkit --version".

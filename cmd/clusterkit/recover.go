@@ -14,7 +14,7 @@ import (
 type recoverCmd struct {
 	DataDir string     `required:"" type:"path" placeholder:"DIR" help:"Data directory of the stopped node."`
 	Node    string     `placeholder:"NODE" help:"Fail unless the data directory belongs to this node."`
-	Keep    []survivor `placeholder:"NODE=RAFT_ADDR" help:"Surviving node to keep as a voter. Give it twice at most, and include this node. Default: only this node."`
+	Keep    []survivor `type:"list" placeholder:"NODE=RAFT_ADDR" help:"Surviving node to keep as a voter. Give it twice at most, and include this node. Default: only this node."`
 	Yes     bool       `help:"Perform the recovery. Without this flag, the command is a dry run."`
 }
 

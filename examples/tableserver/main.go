@@ -15,6 +15,7 @@ import (
 	"os"
 	"os/signal"
 	"strconv"
+	"strings"
 	"syscall"
 	"time"
 
@@ -47,7 +48,7 @@ func run(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	cacheBytes, err := strconv.ParseInt(cmp.Or(os.Getenv("CACHE_BYTES"), "0"), 10, 64)
+	cacheBytes, err := strconv.ParseInt(cmp.Or(strings.TrimSpace(os.Getenv("CACHE_BYTES")), "0"), 10, 64)
 	if err == nil {
 		err = replica.Configure(ck, replica.NodeOptions{CacheBytes: cacheBytes})
 	}

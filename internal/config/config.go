@@ -8,6 +8,7 @@ import (
 	"maps"
 	"net"
 	"os"
+	"path/filepath"
 	"runtime/debug"
 	"slices"
 	"strconv"
@@ -18,6 +19,7 @@ import (
 	"github.com/skshohagmiah/clusterkit/internal/auth/credential"
 	"github.com/skshohagmiah/clusterkit/internal/topology"
 	"github.com/skshohagmiah/clusterkit/internal/transport/keyed"
+	"github.com/skshohagmiah/clusterkit/internal/util/setting"
 	"github.com/skshohagmiah/clusterkit/internal/util/textcheck"
 	"github.com/skshohagmiah/clusterkit/raftstore/lease"
 	"github.com/skshohagmiah/clusterkit/ring"
@@ -164,9 +166,8 @@ func (c *Config) setAddresses(reject rejectFunc) {
 	if _, err := parsePort(c.GossipAddr); c.GossipAddr != "" && err != nil {
 		reject("GossipAddr %q: %w", c.GossipAddr, err)
 	}
-	if c.JoinAddr != "" {
-		c.JoinAddrs = strings.Split(c.JoinAddr, ",")
-	}
+	c.JoinAddrs = setting.List(c.JoinAddr)
+	c.JoinAddr = strings.Join(c.JoinAddrs, ",")
 	for _, addr := range c.JoinAddrs {
 		if _, err := parsePort(addr); err != nil {
 			reject("JoinAddr %q: %w", addr, err)
@@ -214,6 +215,9 @@ func (c *Config) setIdentity(reject rejectFunc) {
 		reject("Storage %d is unknown: use StorageDurable, StorageVolatile or StorageNone", c.Storage)
 	}
 	c.DataDir = cmp.Or(c.DataDir, defaultDataDir)
+	if err := checkDataDir(c.DataDir); err != nil {
+		reject("DataDir: %w", err)
+	}
 	c.Services = maps.Clone(c.Services)
 	c.ForwardServices = slices.Clone(c.ForwardServices)
 	for _, name := range c.ForwardServices {
@@ -235,6 +239,22 @@ func (c *Config) setIdentity(reject rejectFunc) {
 			reject("%s: %w", option, err)
 		}
 	}
+}
+
+// checkDataDir returns an error if dir was written for a shell, such as ~/data, and so lies outside of the intended
+// volume. An earlier build may have stored data there. An absolute path is taken literally, unless the program may
+// have built it from DATA_DIR.
+func checkDataDir(dir string) error {
+	if filepath.IsAbs(dir) && os.Getenv("DATA_DIR") == "" {
+		return nil
+	}
+	err := setting.Check(dir)
+	if entries, _ := os.ReadDir(dir); err != nil && len(entries) > 0 {
+		path, _ := filepath.Abs(dir)
+		return fmt.Errorf("%w; but %s already has this node's data, so first move its contents to the intended "+
+			"directory, and keep this container until then", err, path)
+	}
+	return err
 }
 
 // validateNodeID checks a node ID against the rules for node records. Validate checks a whole record,
@@ -269,10 +289,11 @@ func (c *Config) setCluster(reject rejectFunc) {
 
 // setBootstrap parses InitialMembers and checks that the options do not mix Bootstrap with it or with JoinAddr.
 func (c *Config) setBootstrap(reject rejectFunc) {
+	c.InitialMembers = setting.List(strings.Join(c.InitialMembers, ","))
 	if !c.Bootstrap && c.NodeID == "node-1" && c.JoinAddr == "" && len(c.InitialMembers) == 0 {
 		c.Bootstrap = true // Despite an obstacle, the node completes a bootstrap that DataDir has recorded.
 		// A program that reads the variable itself passes false as the zero value, so only the variable can tell.
-		c.bootstrapObstacle = c.obstacleToBootstrapByName(os.Getenv("BOOTSTRAP"))
+		c.bootstrapObstacle = c.obstacleToBootstrapByName(setting.Trim(os.Getenv("BOOTSTRAP")))
 	}
 	if c.Bootstrap && c.JoinAddr != "" {
 		reject("Bootstrap and JoinAddr exclude each other: either create a cluster or join one")
@@ -309,7 +330,10 @@ func (c *Config) setBootstrap(reject rejectFunc) {
 // obstacleToBootstrapByName returns why the name node-1 does not suffice to create a cluster, or "" if it does.
 // variable is the value of BOOTSTRAP.
 func (c *Config) obstacleToBootstrapByName(variable string) string {
-	if isOn, err := strconv.ParseBool(strings.TrimSpace(variable)); err == nil && !isOn {
+	if err := setting.Check(variable); err != nil {
+		return fmt.Sprintf("BOOTSTRAP is unclear (%v)", err)
+	}
+	if isOn, err := strconv.ParseBool(variable); err == nil && !isOn {
 		return "BOOTSTRAP is false"
 	}
 	if exposed := exposedOption("Raft", c.RaftAddr, c.RaftBindAddr); exposed != "" {

@@ -48,6 +48,7 @@ func TestCheckFirstStart_NameBootstrapsOnlyOnLoopback(t *testing.T) {
 		"secret on loopback": {options: Options{Secret: someSecret}},
 		"unrelated variable": {variable: "kafka:9092"},
 		"false":              {variable: "false", want: "BOOTSTRAP is false"},
+		"in quotes":          {variable: `"false"`, want: "BOOTSTRAP is unclear"},
 		"zero":               {variable: " 0", want: "BOOTSTRAP is false"},
 		"program overrides":  {options: Options{Bootstrap: true}, variable: "false"},
 		"network":            {options: Options{RaftAddr: lan, Insecure: true}, want: "RaftAddr " + lan},

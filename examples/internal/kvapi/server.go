@@ -22,7 +22,7 @@ const portOffset = 2000
 // ../../tableserver/README.md explains the variables.
 func NewServer(options *clusterkit.Options) (*http.Server, error) {
 	host, port, _ := splitAddr(cmp.Or(options.Bind.HTTPAddr, options.HTTPAddr))
-	host, port, err := splitAddr(cmp.Or(os.Getenv("KV_ADDR"), joinAddr(host, port+portOffset)))
+	host, port, err := splitAddr(cmp.Or(variable("KV_ADDR"), joinAddr(host, port+portOffset)))
 	if err != nil {
 		return nil, fmt.Errorf("KV_ADDR: %w", err)
 	}
@@ -43,14 +43,14 @@ func NewServer(options *clusterkit.Options) (*http.Server, error) {
 	if isAllInterfaces(host) {
 		publicHost = clusterHost(options)
 	}
-	advertised := cmp.Or(os.Getenv("KV_ADVERTISE"), joinAddr(publicHost, port))
+	advertised := cmp.Or(variable("KV_ADVERTISE"), joinAddr(publicHost, port))
 	if _, _, err := splitAddr(advertised); err != nil {
 		return nil, fmt.Errorf("KV_ADVERTISE: %w", err)
 	}
 
 	options.Services = map[string]string{"kv": advertised}
 	options.Logger = cmp.Or(options.Logger, slog.New(slog.NewTextHandler(os.Stderr, nil)))
-	if os.Getenv("WITHDRAW") == "" {
+	if variable("WITHDRAW") == "" {
 		options.Withdraw = 4 * time.Second // two failed probes of a load balancer that sends one every 2 s
 	}
 	return &http.Server{
@@ -91,11 +91,13 @@ func clusterHost(options *clusterkit.Options) string {
 	return "127.0.0.1"
 }
 
+func variable(name string) string { return strings.TrimSpace(os.Getenv(name)) }
+
 func isAllInterfaces(host string) bool { return host == "" || net.ParseIP(host).IsUnspecified() }
 
 func splitAddr(addr string) (host string, port int, err error) {
 	host, text, _ := net.SplitHostPort(addr) // An error leaves text empty.
-	if port, _ = strconv.Atoi(text); port < 1 || port > 65535 {
+	if port, _ = strconv.Atoi(text); port < 1 || port > 65535 || strings.Contains(host, "$") {
 		return host, 0, fmt.Errorf("%q is invalid: use host:port or :port, with a port from 1 to 65535", addr)
 	}
 	return host, port, nil

@@ -36,11 +36,12 @@ func TestNewServer_ChoosesAddresses(t *testing.T) {
 		"KV_ADDR=:0":            "KV_ADDR",
 		"KV_ADDR=8181":          "KV_ADDR",
 		"KV_ADVERTISE=nowhere":  "KV_ADVERTISE",
+		"KV_ADVERTISE=${IP}:80": "KV_ADVERTISE",
 	} {
 		t.Run(env, func(t *testing.T) {
 			for pair := range strings.FieldsSeq("NODE_ID=n HTTP_ADDR=:8080 " + env) {
 				name, value, _ := strings.Cut(pair, "=")
-				t.Setenv(name, value)
+				t.Setenv(name, value+"\r") // as from a file with CRLF
 			}
 			options, err := clusterkit.OptionsFromEnv()
 			if err != nil {

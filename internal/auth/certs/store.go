@@ -174,28 +174,15 @@ func (s *Store) load() (*credentials, error) {
 	if err != nil {
 		return nil, err
 	}
-	cert, err := tls.LoadX509KeyPair(s.config.Cert, s.config.Key)
+	cert, err := LoadKeyPair(s.config.Cert, s.config.Key)
 	if err != nil {
-		return nil, fmt.Errorf("certs: Cert %s with Key %s: %w", s.config.Cert, s.config.Key, err)
+		return nil, err
 	}
 	creds := &credentials{cert: cert, roots: roots, stamps: stamps}
 	if err := s.validate(creds); err != nil {
 		return nil, fmt.Errorf("certs: Cert %s: %w", s.config.Cert, err)
 	}
 	return creds, nil
-}
-
-// LoadCAPool returns the CAs in a PEM file. The error names the file.
-func LoadCAPool(file string) (*x509.CertPool, error) {
-	b, err := os.ReadFile(file) //#nosec G304 -- the path comes from the program's configuration
-	if err != nil {
-		return nil, fmt.Errorf("certs: %w", err)
-	}
-	roots := x509.NewCertPool()
-	if !roots.AppendCertsFromPEM(b) {
-		return nil, fmt.Errorf("certs: CA %s holds no certificate in PEM form", file)
-	}
-	return roots, nil
 }
 
 // validate returns an error if other nodes would reject the certificate. It also sets creds.rootCA.

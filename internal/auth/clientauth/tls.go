@@ -23,9 +23,9 @@ func LoadTLS(ca, cert, key, domain string) (*tls.Config, error) {
 	}
 	c := certs.ClientConfig(domain, roots)
 	if cert != "" {
-		pair, err := tls.LoadX509KeyPair(cert, key)
+		pair, err := certs.LoadKeyPair(cert, key)
 		if err != nil {
-			return nil, fmt.Errorf("certs: Cert %s with Key %s: %w", cert, key, err)
+			return nil, err
 		}
 		c.Certificates = []tls.Certificate{pair}
 	}

@@ -16,7 +16,8 @@ import (
 	"math/big"
 	"strings"
 	"time"
-	"unicode"
+
+	"github.com/skshohagmiah/clusterkit/internal/util/setting"
 )
 
 const (
@@ -42,7 +43,7 @@ type Secret struct{ bytes *[secretBytes]byte }
 // It refuses a password, because any certificate would let an attacker test guesses offline. The checksum exposes even
 // one that was padded or hashed to the right length.
 func ParseSecrets(text string) ([]Secret, error) {
-	words := strings.FieldsFunc(text, func(r rune) bool { return r == ',' || unicode.IsSpace(r) })
+	words := setting.List(strings.Join(strings.Fields(text), ",")) // Space separates secrets too.
 	if len(words) == 0 {
 		return nil, errors.New("it is empty: create a secret with `clusterkit keys generate`")
 	}

@@ -15,7 +15,7 @@ import (
 
 // declarations match the ways in which the sources name a variable that they read.
 var declarations = []*regexp.Regexp{
-	regexp.MustCompile(`(?:Getenv|LookupEnv)\("(\w+)"\)`),
+	regexp.MustCompile(`(?:Getenv|LookupEnv|[vV]ariable)\("(\w+)"\)`),
 	regexp.MustCompile(`\{"([A-Z_]+)", "[\w.]+", into\(`), // the table of OptionsFromEnv
 	regexp.MustCompile(`env:"(\w+)"`),                     // a flag of the CLI
 	regexp.MustCompile(`(?:Switch|Variable) += "([A-Z_]+)"`),

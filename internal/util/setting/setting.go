@@ -2,14 +2,17 @@
 // it, so that they agree on what a setting means.
 //
 // What cannot change the meaning is ignored: space around a value, an empty item, a byte order mark. What only a shell
-// could interpret is refused. No error quotes a value, which may be a secret.
+// could interpret is refused. No error quotes a value or a path, which may be a misplaced secret.
 package setting
 
 import (
+	"encoding/json/jsontext"
+	"encoding/json/v2"
 	"errors"
+	"fmt"
 	"io"
-	"io/fs"
 	"os"
+	"regexp"
 	"strings"
 	"unicode"
 
@@ -25,29 +28,103 @@ func Decode(r io.Reader) io.Reader {
 	return transform.NewReader(r, encoding.BOMOverride(transform.Nop))
 }
 
-// ReadFile returns the decoded text of a file. The error is an [fs.PathError], whose cause omits the path.
+// ReadFile returns the decoded text of a file, which must not be empty.
 func ReadFile(path string) (string, error) {
+	var content []byte
 	file, err := os.Open(path) //#nosec G304 G703 -- the operator chooses the file
-	if err != nil {
-		return "", err
+	if err == nil {
+		defer func() { _ = file.Close() }()
+		content, err = io.ReadAll(io.LimitReader(Decode(file), maxFileBytes+1))
 	}
-	defer func() { _ = file.Close() }()
-	content, err := io.ReadAll(io.LimitReader(Decode(file), maxFileBytes+1))
-	if text := string(content); len(text) > maxFileBytes || strings.Contains(text, "\x00") {
-		return "", &fs.PathError{Op: "read", Path: path, Err: errNotText}
+	text := string(content)
+	switch {
+	case err != nil:
+		return "", fmt.Errorf("%w: use the path of a readable file", errors.Unwrap(err))
+	case len(text) > maxFileBytes || strings.Contains(text, "\x00"):
+		return "", errors.New("the file exceeds 16 MiB, is binary, or has UTF-16 without a byte order mark at its " +
+			"start: check the path, and save the file as UTF-8")
+	case Trim(text) == "":
+		return "", errors.New("the file is empty")
 	}
-	return string(content), err
+	return text, nil
 }
 
-var errNotText = errors.New("the file is binary, exceeds 16 MiB, or has UTF-16 without a byte order mark or after UTF-8")
-
-// Trim removes the space around a value.
-func Trim(text string) string { return strings.TrimFunc(text, isSpace) }
-
-// List returns the items of a list. Commas and space separate them, and none is empty.
-func List(text string) []string {
-	return strings.FieldsFunc(text, func(r rune) bool { return r == ',' || isSpace(r) })
+// Trim removes the space around a value. That includes a byte order mark, which "$(cat file)" puts into a variable,
+// and "cat a b" into the middle of a file.
+func Trim(text string) string {
+	return strings.TrimFunc(text, func(r rune) bool { return unicode.IsSpace(r) || r == '\uFEFF' })
 }
 
-// isSpace includes the byte order mark, which "$(cat file)" puts into a variable, and "cat a b" into a file.
-func isSpace(r rune) bool { return unicode.IsSpace(r) || r == '\uFEFF' }
+// List returns the trimmed items of a list. Commas or line breaks separate them, and none is empty.
+func List(text string) (items []string) {
+	for item := range strings.FieldsFuncSeq(text, func(r rune) bool { return r == ',' || r == '\n' }) {
+		if item = Trim(item); item != "" {
+			items = append(items, item)
+		}
+	}
+	return items
+}
+
+// Variable returns a trimmed environment variable, and the error of [Check] for it. The name of a node or a build may
+// end with a number sign, as in "Server #1".
+func Variable(name string) (string, error) {
+	value := Trim(os.Getenv(name))
+	if name == "NODE_NAME" || name == "APP_BUILD" {
+		return value, Check(numberSign.ReplaceAllString(value, ""))
+	}
+	return value, Check(value)
+}
+
+var numberSign = regexp.MustCompile(`\s#\d+$`)
+
+// leftovers has the syntax that a shell interprets, but that "docker run --env-file", systemd or Kubernetes may pass on
+// unchanged. The prefix ^[^{]* spares the strings in JSON, where a key's prefix may have any character.
+var leftovers = []struct {
+	pattern *regexp.Regexp
+	problem string
+}{
+	{regexp.MustCompile(`(^|\s)#[^"]*$`), "a comment, which only a shell removes: put that on a line of its own"},
+	{regexp.MustCompile("^[\"'`“‘]|[\"'`”’]$|" + `^[^{]*(".*"|[/,]'.*'|\\ )`),
+		"quotes or escapes, which only a shell removes: write it without them"},
+	{regexp.MustCompile(`\$[{(]\w|^[^{]*(\$[A-Za-z_]|%[A-Za-z_]\w*%)`),
+		"a reference such as ${NAME}, which nothing has replaced: write the value itself"},
+	// A token may start with a tilde, but has at least 16 characters.
+	{regexp.MustCompile(`^~[\w.-]{0,14}([/\\]|$)`), "a ~, which only a shell replaces: write the full path"},
+	{regexp.MustCompile(`^\s|\s$|\r/`), "space or a line break at one end: remove that"},
+}
+
+// Check returns an error if a value was written for a shell. Suppose that a file has DATA_DIR="/data", and Docker keeps
+// the quotes. The node would store its data in a directory named " instead of the volume.
+func Check(value string) error {
+	for _, leftover := range leftovers {
+		if leftover.pattern.MatchString(value) {
+			return errors.New("the value has " + leftover.problem)
+		}
+	}
+	return nil
+}
+
+// ParseJSON decodes a setting, and ignores the case of names. It refuses an unknown or repeated name, because a
+// misspelled prefix would grant a whole table. The error has the line, and replaces the decoder's own, which could
+// quote a token.
+func ParseJSON[T any](text string) (value T, _ error) {
+	err := json.Unmarshal([]byte(text), &value, json.RejectUnknownMembers(true), json.MatchCaseInsensitiveNames(true))
+	errorAt := func(offset int64, problem string) error {
+		lines := strings.Split(text[:offset], "\n")
+		return fmt.Errorf("line %d, column %d: %s", len(lines), len([]rune(lines[len(lines)-1]))+1, problem)
+	}
+	syntax, isSyntax := errors.AsType[*jsontext.SyntacticError](err)
+	meaning, isMeaning := errors.AsType[*json.SemanticError](err)
+	switch {
+	case isSyntax && errors.Is(err, jsontext.ErrDuplicateName): // It is no token, or its first use would have failed.
+		err = errorAt(syntax.ByteOffset, fmt.Sprintf("%q is repeated: keep one", syntax.JSONPointer.LastToken()))
+	case isSyntax:
+		err = errorAt(syntax.ByteOffset, "the JSON is malformed: use UTF-8 and straight quotes, close each bracket, "+
+			"and remove any comment or last comma")
+	case isMeaning && errors.Is(err, json.ErrUnknownName):
+		err = errorAt(meaning.ByteOffset, fmt.Sprintf("the field is unknown: use those of %v", meaning.GoType))
+	case isMeaning:
+		err = errorAt(meaning.ByteOffset, fmt.Sprintf("the value has the wrong type: use %v", meaning.GoType))
+	}
+	return value, err
+}

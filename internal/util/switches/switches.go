@@ -6,6 +6,8 @@ import (
 	"errors"
 	"fmt"
 	"os"
+
+	"github.com/skshohagmiah/clusterkit/internal/util/setting"
 )
 
 // Switch is the name of an environment variable that turns an optimization off. Its value is "on"
@@ -27,7 +29,7 @@ func (s Switch) On() bool {
 }
 
 func (s Switch) read() (on bool, err error) {
-	switch value := os.Getenv(string(s)); value {
+	switch value := setting.Trim(os.Getenv(string(s))); value {
 	case "", "on":
 		return true, nil
 	case "off":
