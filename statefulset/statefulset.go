@@ -1,4 +1,4 @@
-// Package statefulset runs a node in a Kubernetes StatefulSet, so that "kubectl scale" is all that scaling needs.
+// Package statefulset runs a node in a Kubernetes StatefulSet, so that scaling needs only a change of its replicas.
 //
 // SIGTERM does not tell a pod whether it will return, but its StatefulSet does. Suppose that five pods become three.
 // The pods app-3 and app-4 get the signal, read the StatefulSet, and find that they are surplus. They copy their
@@ -7,7 +7,7 @@
 // Call [Run] instead of ClusterKit.Run, and start from the manifests in deploy/kubernetes/statefulset. They provide:
 //
 //   - NODE_ID and POD_UID, from the pod's metadata.name and metadata.uid;
-//   - a service account that may get the StatefulSet and pods;
+//   - a service account that may get the StatefulSet and pods, with a token that outlasts the grace period;
 //   - a grace period of an hour, which limits a leave.
 package statefulset
 
@@ -32,11 +32,11 @@ import (
 //   - If the StatefulSet wants only other pods, the node leaves. It copies its replicas to the pods that stay, and Run
 //     returns nil when the cluster has removed it.
 //   - If the StatefulSet wants no pod or is being deleted, the node stops with its data, and copies nothing.
-//   - If the API refuses, or does not respond for 10 s, the node logs that and stops as in the first case.
+//   - If the API refuses or fails for 10 s, the node logs that and stops as in the first case.
 //
-// A leaving pod reads the StatefulSet twice a second. If you scale up again, it cancels its leave, and keeps serving
-// until the cluster can spare it. That may take as long as a leave, because all such pods must restart. With the
-// default ShutdownTimeout, a pod that has never begun to leave returns within 50 s.
+// A leaving pod reads the StatefulSet twice a second, unless the API asks it to wait. If you scale up again, it cancels
+// its leave, and keeps serving until the cluster can spare it. That may take as long as a leave, because all such pods
+// must restart. With the default ShutdownTimeout, a pod that has never begun to leave returns within 50 s.
 //
 // A pod that has begun to leave gives up, and stops with its data, in three cases:
 //

@@ -13,6 +13,7 @@ import (
 	"net/http"
 	"os"
 	"path/filepath"
+	"strconv"
 	"strings"
 	"time"
 )
@@ -24,19 +25,29 @@ const (
 	requestTimeout = 3 * time.Second
 	// maxResponseBytes limits a response. Kubernetes stores no object above 1.5 MiB.
 	maxResponseBytes = 4 << 20
+	// maxRetryAfter limits the wait that a server can ask for, because a waiting pod does not notice a scale-up.
+	maxRetryAfter = time.Minute
 )
 
 var (
-	// errNoAccess means that another attempt would fail too, because the pod lacks credentials or permissions.
+	// errNoAccess means that the pod has no credentials, or that the server has refused them. A refusal may pass,
+	// because a server that has just started can refuse valid requests (kubernetes issues 121635 and 65785).
 	errNoAccess = errors.New("this pod may not read the Kubernetes API")
 	errNotFound = errors.New("the object does not exist")
 )
+
+// busyError is a response that asks the pod to wait, as status 429 does.
+type busyError struct {
+	error
+	retryAt time.Time
+}
 
 // API reads objects in the pod's namespace from the Kubernetes API. It is safe for concurrent use.
 type API struct {
 	// URL is that of the API server, such as https://10.96.0.1:443. It is empty outside Kubernetes.
 	URL string
-	// AccountDir has the files "token", "namespace" and "ca.crt". Each read opens them, because they are renewed.
+	// AccountDir has the files "token", "namespace" and "ca.crt". Each read opens them, because the kubelet renews
+	// them. It stops doing so when the pod terminates, so the manifests ask for a token that outlasts a leave.
 	AccountDir string
 	// Transport replaces the network and TLS in tests. It is usually nil.
 	Transport http.RoundTripper
@@ -119,7 +130,11 @@ func (a API) get(ctx context.Context, group, object string, result any) (now tim
 		return now, fmt.Errorf("%w: status %d for %s: let its service account get that object",
 			errNoAccess, response.StatusCode, object)
 	default:
-		return now, fmt.Errorf("get %s: status %d", object, response.StatusCode)
+		err := fmt.Errorf("get %s: status %d", object, response.StatusCode)
+		if wait := retryAfter(response.Header); wait > 0 {
+			return now, busyError{err, time.Now().Add(wait)}
+		}
+		return now, err
 	}
 	if err := json.NewDecoder(io.LimitReader(response.Body, maxResponseBytes)).Decode(result); err != nil {
 		return now, fmt.Errorf("get %s: %w", object, err)
@@ -128,6 +143,12 @@ func (a API) get(ctx context.Context, group, object string, result any) (now tim
 		return now, nil
 	}
 	return time.Now(), nil
+}
+
+// retryAfter returns the wait that a response asks for, or 0. Kubernetes gives it in seconds, and never as a date.
+func retryAfter(header http.Header) time.Duration {
+	seconds, _ := strconv.ParseUint(header.Get("Retry-After"), 10, 16) // Too large a number gives the largest.
+	return min(time.Duration(seconds)*time.Second, maxRetryAfter)      //#nosec G115 -- it has 16 bits
 }
 
 // send makes one request on a new connection, so that a retry can reach another server. It follows no redirect, and
@@ -140,7 +161,7 @@ func (a API) send(ctx context.Context, group, object string) (*http.Response, er
 	namespace, namespaceErr := a.readAccountFile("namespace")
 	authority, authorityErr := a.readAccountFile("ca.crt")
 	if err := cmp.Or(tokenErr, namespaceErr, authorityErr); err != nil {
-		return nil, fmt.Errorf("%w: %w: set automountServiceAccountToken", errNoAccess, err)
+		return nil, fmt.Errorf("%w: %w: mount the token of its service account", errNoAccess, err)
 	}
 
 	url := a.URL + "/" + group + "/namespaces/" + namespace + "/" + object

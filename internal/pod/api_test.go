@@ -75,6 +75,16 @@ func TestAPI_MeasuresTheGracePeriodOnTheServersClock(t *testing.T) {
 	}
 }
 
+func TestRetryAfter(t *testing.T) {
+	for value, want := range map[string]time.Duration{
+		"": 0, "0": 0, "-1": 0, "soon": 0, "8": 8 * time.Second, "3600": maxRetryAfter, "99999999999": maxRetryAfter,
+	} {
+		if got := retryAfter(http.Header{"Retry-After": {value}}); got != want {
+			t.Errorf("Retry-After %q gives %v, want %v", value, got, want)
+		}
+	}
+}
+
 func TestInCluster_ReadsTheVariablesOfTheKubelet(t *testing.T) {
 	t.Setenv("KUBERNETES_SERVICE_PORT", "6443")
 	for host, want := range map[string]string{

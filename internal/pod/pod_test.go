@@ -234,6 +234,66 @@ func TestScaleIn_OutlastsFaultsOfTheAPI(t *testing.T) {
 	})
 }
 
+// An API server can refuse valid requests just after its start.
+func TestScaleIn_OutlastsABriefRefusal(t *testing.T) {
+	for _, status := range []int{http.StatusUnauthorized, http.StatusForbidden} {
+		t.Run(http.StatusText(status), func(t *testing.T) {
+			testSet(t, 3, func(t *testing.T, s *set) {
+				s.api.Fail(status)
+				surplus := s.shrink(1)
+				time.Sleep(apiTimeout - 2*time.Second)
+				s.api.Fail(0)
+				s.awaitExit(time.Hour, surplus...)
+				if s.hasLogged("cannot tell whether this pod will return") {
+					t.Fatal("a pod has given up")
+				}
+				s.expectMembers(0)
+			})
+		})
+	}
+}
+
+func TestRestart_DoesNotWaitForTheAPIWithoutAToken(t *testing.T) {
+	testSet(t, 3, func(t *testing.T, s *set) {
+		s.must(os.Remove(filepath.Join(s.accountDir, "token")))
+		s.deletePods(2)
+		s.awaitExit(apiTimeout, 2)
+	})
+}
+
+func TestLeave_WaitsAsLongAsTheAPIAsks(t *testing.T) {
+	testSet(t, 4, func(t *testing.T, s *set) {
+		s.copyTime.Store(int64(5 * time.Minute))
+		s.shrink(3)
+		s.api.Throttle(8 * time.Second)
+		before := s.api.Requests()
+		time.Sleep(20 * time.Second)
+		if got := s.api.Requests() - before; got != 3 {
+			t.Errorf("the pod has sent %d requests in 20 s, want one every 8 s", got)
+		}
+
+		s.api.Scale(0, 4)
+		s.api.Fail(0)
+		s.awaitExit(2*time.Minute, 3)
+		if !s.hasLogged("the leave is canceled") {
+			t.Error("the pod has not noticed that it is wanted again")
+		}
+	})
+}
+
+func TestScaleIn_AsksOnceMoreBeforeItGivesUp(t *testing.T) {
+	testSet(t, 4, func(t *testing.T, s *set) {
+		s.api.Throttle(3 * apiTimeout)
+		s.shrink(3)
+		s.api.Fail(0)
+		s.awaitExit(time.Hour, 3)
+		if s.hasLogged("cannot tell whether this pod will return") {
+			t.Fatal("the pod has given up")
+		}
+		s.expectMembers(0, 1, 2)
+	})
+}
+
 // beginSlowLeave lets four of five pods begin to leave. Their copies to the first pod take minutes.
 func (s *set) beginSlowLeave() (surplus []int) {
 	s.slowDownCopies()

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"io/fs"
 	"time"
 
 	"github.com/skshohagmiah/clusterkit"
@@ -42,6 +43,8 @@ type termination struct {
 	lastProgress time.Time
 	// refusedSince is when the API first refused the pod after its last response, or zero.
 	refusedSince time.Time
+	// busy is the latest response if that has asked for a wait, and otherwise zero.
+	busy busyError
 	// wasMember tells a node that has just been removed, and ends by itself, from one that has never joined.
 	wasMember bool
 }
@@ -95,7 +98,12 @@ func (t *termination) untilTurnEnds(ctx context.Context) (context.Context, conte
 func (t *termination) observe(ctx context.Context) {
 	ctx, cancel := t.untilTurnEnds(ctx)
 	defer cancel()
-	next, err := t.readFate(ctx)
+	next, err := fateUnknown, t.busy.error
+	if t.mayAskAPI() {
+		next, err = t.readFate(ctx)
+		t.busy, _ = errors.AsType[busyError](err)
+	}
+	lacksToken := errors.Is(err, fs.ErrNotExist)
 	if errors.Is(err, errNoAccess) && t.refusedSince.IsZero() {
 		t.refusedSince = time.Now()
 	}
@@ -106,7 +114,7 @@ func (t *termination) observe(ctx context.Context) {
 		t.adopt(next)
 	case t.fate == fateUnknown && t.api.URL == "":
 		t.fate = fateRestart
-	case t.fate == fateUnknown && (errors.Is(err, errNoAccess) || time.Since(t.since) >= apiTimeout):
+	case t.fate == fateUnknown && (lacksToken || time.Since(t.since) >= apiTimeout):
 		t.logger.Warn("cannot tell whether this pod will return, so it stops with its data; "+
 			"if the StatefulSet has shrunk, scale it up again", "error", err)
 		t.fate = fateRestart
@@ -117,6 +125,13 @@ func (t *termination) observe(ctx context.Context) {
 	case t.fate == fateLeave:
 		t.logger.Warn("cannot read the Kubernetes API, so the leave continues", "error", err)
 	}
+}
+
+// mayAskAPI reports whether the wait that the API has asked for is over. A pod that is about to give up on learning its
+// fate asks regardless, because a scale-in would otherwise leave a member that is down.
+func (t *termination) mayAskAPI() bool {
+	isLastChance := t.fate == fateUnknown && time.Since(t.since) >= apiTimeout-stepInterval
+	return isLastChance || !time.Now().Before(t.busy.retryAt)
 }
 
 // checkUninstalled gathers the evidence for isUninstalled. Only a pod that has begun to leave lasts long enough.

@@ -9,6 +9,7 @@ import (
 	"net/http/httptest"
 	"os"
 	"path/filepath"
+	"strconv"
 	"sync"
 	"testing"
 	"time"
@@ -31,6 +32,7 @@ type Server struct {
 	set      object            // nil if the StatefulSet is gone
 	pods     map[string]object // the metadata, by name
 	fault    int
+	wait     time.Duration // the Retry-After of the fault, or 0
 	requests int
 }
 
@@ -114,7 +116,14 @@ func (s *Server) DeletePod(name string, gracePeriod time.Duration) {
 func (s *Server) Fail(fault int) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.fault = fault
+	s.fault, s.wait = fault, 0
+}
+
+// Throttle makes the server respond to all requests with status 429, and ask for a wait in Retry-After. Fail ends that.
+func (s *Server) Throttle(wait time.Duration) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.fault, s.wait = http.StatusTooManyRequests, wait
 }
 
 // Requests returns how many requests the server has received.
@@ -141,6 +150,9 @@ func (s *Server) serve(w http.ResponseWriter, r *http.Request) (hasResponded boo
 	case s.fault == Silent:
 		return false
 	case s.fault != 0:
+		if s.wait > 0 {
+			w.Header().Set("Retry-After", strconv.Itoa(int(s.wait/time.Second)))
+		}
 		w.WriteHeader(s.fault)
 	case r.Header.Get("Authorization") != "Bearer "+token:
 		w.WriteHeader(http.StatusUnauthorized)
