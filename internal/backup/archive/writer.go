@@ -50,7 +50,10 @@ func OpenWriter(dir string, clusterID func() (string, error)) (_ *Writer, err er
 	}
 	if err := fsutil.TryLock(w.lock); err != nil {
 		_ = w.lock.Close() // It is empty.
-		return nil, fmt.Errorf("another archiver writes to %s (%w): stop it, or use another directory", dir, err)
+		if errors.Is(err, fsutil.ErrLocked) {
+			return nil, fmt.Errorf("another archiver writes to %s (%w): stop it, or use another directory", dir, err)
+		}
+		return nil, fmt.Errorf("cannot lock %s: %w: use a directory on a file system with working locks", dir, err)
 	}
 	id, err := clusterID()
 	if err == nil {

@@ -45,14 +45,17 @@ func TestTryLock_ExcludesOthersUntilClose(t *testing.T) {
 	must(t, os.WriteFile(path, []byte("content"), 0o600))
 	first, second := open(t, path), open(t, path)
 	must(t, TryLock(first))
-	if err := TryLock(second); err == nil {
-		t.Fatal("two files hold the lock")
+	if err := TryLock(second); !errors.Is(err, ErrLocked) {
+		t.Fatalf("the second TryLock = %v, want ErrLocked", err)
 	}
 	if _, err := os.ReadFile(path); err != nil {
 		t.Errorf("a locked file cannot be read: %v", err)
 	}
 	must(t, first.Close())
 	must(t, TryLock(second))
+	if err := TryLock(first); err == nil || errors.Is(err, ErrLocked) {
+		t.Errorf("TryLock of a closed file = %v, want another error than ErrLocked", err)
+	}
 }
 
 func TestRename_ReplacesFilesAndMovesDirectories(t *testing.T) {

@@ -36,8 +36,11 @@ func IsPrivate(file *os.File) (bool, error) {
 	return ok && int64(stat.Uid) == int64(os.Geteuid()) && info.Mode()&other == 0, nil
 }
 
-// TryLock takes an exclusive lock on a file, or fails if another open file holds it. Release the lock with
-// CloseLocked. Ending the process releases it too.
+// ErrLocked is the error of TryLock if another open file holds the lock. Any other error is the file system's.
+const ErrLocked = syscall.EWOULDBLOCK
+
+// TryLock takes an exclusive lock on a file, without waiting. Release the lock with CloseLocked. Ending the process
+// releases it too.
 func TryLock(file *os.File) error {
 	return syscall.Flock(int(file.Fd()), syscall.LOCK_EX|syscall.LOCK_NB) //#nosec G115 -- a descriptor
 }

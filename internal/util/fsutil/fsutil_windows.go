@@ -101,8 +101,10 @@ func IsPrivate(file *os.File) (bool, error) {
 	return true, nil
 }
 
-// TryLock takes an exclusive lock on a file, or fails if another open file holds it. Closing the file or
-// ending the process releases the lock.
+// ErrLocked is the error of TryLock if another open file holds the lock. Any other error is the file system's.
+const ErrLocked = windows.ERROR_LOCK_VIOLATION
+
+// TryLock takes an exclusive lock on a file, without waiting. Closing the file or ending the process releases it.
 func TryLock(file *os.File) error {
 	const flags = windows.LOCKFILE_EXCLUSIVE_LOCK | windows.LOCKFILE_FAIL_IMMEDIATELY
 	// Windows also denies reads of a locked range, so the range lies beyond the end of the file.

@@ -123,9 +123,11 @@ func lockDir(path string) (*os.File, error) {
 	if err != nil {
 		return nil, fmt.Errorf("raftstore: open %s: %w: DataDir must be writable by this process", path, err)
 	}
-	if err := fsutil.TryLock(f); err != nil {
+	if err := fsutil.TryLock(f); errors.Is(err, fsutil.ErrLocked) {
 		return nil, errors.Join(fmt.Errorf("raftstore: lock %s: %w: another process uses this DataDir: "+
 			"stop it, or choose another DataDir", path, err), f.Close())
+	} else if err != nil {
+		return nil, errors.Join(fmt.Errorf("raftstore: lock %s: %w: DataDir must support locks", path, err), f.Close())
 	}
 	return f, nil
 }
