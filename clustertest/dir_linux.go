@@ -20,7 +20,7 @@ func tempDir(t testing.TB) string {
 	if os.Getenv("GOTMPDIR") != "" || unix.Statfs(sharedMemoryDir, &stat) != nil {
 		return t.TempDir()
 	}
-	if stat.Bavail*uint64(stat.Bsize) < minSharedMemoryBytes { //#nosec G115 -- a block size is positive
+	if stat.Bavail*uint64(stat.Frsize) < minSharedMemoryBytes { //#nosec G115 -- a block size is positive
 		return t.TempDir()
 	}
 	dir, err := os.MkdirTemp(sharedMemoryDir, "clustertest-")

@@ -10,8 +10,6 @@ func diskSpace(dir string) (free, total uint64, ok bool) {
 	if unix.Statfs(dir, &stat) != nil {
 		return 0, 0, false
 	}
-	blockBytes := uint64(stat.Bsize) //#nosec G115 -- a size is positive
-
 	available := uint64(max(stat.Bavail, 0)) //nolint:unconvert // It is signed on FreeBSD.
-	return available * blockBytes, stat.Blocks * blockBytes, true
+	return available * blockBytes(&stat), stat.Blocks * blockBytes(&stat), true
 }

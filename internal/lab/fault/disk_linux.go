@@ -50,6 +50,6 @@ func stopFileSystem(path string) error {
 func diskSpace(path string) (free, total int64, err error) {
 	var stat unix.Statfs_t
 	err = unix.Statfs(path, &stat)
-	blockSize := uint64(stat.Bsize)                                            //#nosec G115 -- positive
+	blockSize := uint64(stat.Frsize)                                           //#nosec G115 -- positive
 	return int64(stat.Bavail * blockSize), int64(stat.Blocks * blockSize), err //#nosec G115 -- a small disk
 }
