@@ -18,7 +18,7 @@ x-node: &node
   image: ${CLUSTERKIT_IMAGE:-clusterkit-tableserver} # made by scripts/image.sh
   restart: unless-stopped
   secrets: [cluster]
-  stop_grace_period: 20s # time to hand over primary roles
+  stop_grace_period: 35s # A node may need its ShutdownTimeout of 25 s, and 5 s more to close its files.
   read_only: true
   cap_drop: [ALL]
   security_opt: ["no-new-privileges:true"]
