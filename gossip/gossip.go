@@ -147,7 +147,8 @@ func newGossip(c Config, t *transport) (*Gossip, error) {
 		self: self, start: time.Now(), changed: c.Changed, onCrash: c.OnCrash, table: newTable(self),
 		recheck: make(chan struct{}, 1), reprobe: make(chan struct{}, 1),
 	}
-	meta, err := encodeMeta(nodeMeta{NodeID: self.NodeID, Raft: self.RaftAddr, HTTP: self.HTTPAddr, Build: self.Build})
+	meta, err := encodeMeta(nodeMeta{NodeID: self.NodeID, Raft: self.RaftAddr, HTTP: self.HTTPAddr, Build: self.Build,
+		HasLoopbackServer: self.HasLoopbackServer})
 	if err != nil {
 		return nil, err
 	}

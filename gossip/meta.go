@@ -29,16 +29,18 @@ type nodeMeta struct {
 	Raft   string `json:"r"`
 	HTTP   string `json:"h"`
 	Build  string `json:"b,omitempty"`
+
+	HasLoopbackServer bool `json:"l,omitempty"`
 }
 
-// encodeMeta omits the build if it does not fit with the addresses, because a node works without it.
+// encodeMeta omits the optional fields if they do not fit with the addresses, because a node works without them.
 func encodeMeta(m nodeMeta) ([]byte, error) {
 	b, err := json.Marshal(m)
 	if err != nil {
 		return nil, fmt.Errorf("gossip: encode metadata: %w", err)
 	}
-	if len(b)+1 > maxMetaBytes && m.Build != "" {
-		m.Build = ""
+	if len(b)+1 > maxMetaBytes && (m.Build != "" || m.HasLoopbackServer) {
+		m.Build, m.HasLoopbackServer = "", false
 		return encodeMeta(m)
 	}
 	if len(b)+1 > maxMetaBytes {
@@ -78,7 +80,7 @@ func decodeMember(name, gossipAddr string, b []byte) (topology.Member, error) {
 		return topology.Member{}, fmt.Errorf("gossip: metadata: %w", err)
 	}
 	member := topology.MemberOf(&n)
-	member.Build = m.Build
+	member.Build, member.HasLoopbackServer = m.Build, m.HasLoopbackServer
 	return member, nil
 }
 

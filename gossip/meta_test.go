@@ -30,6 +30,21 @@ func TestMeta_RejectsOversized(t *testing.T) {
 	}
 }
 
+func TestMeta_CarriesALoopbackServerIfItFits(t *testing.T) {
+	t.Parallel()
+	for hostBytes, want := range map[int]bool{10: true, 239: false} {
+		addr := strings.Repeat("h", hostBytes) + ":1"
+		b, err := encodeMeta(nodeMeta{NodeID: "node-1", Raft: addr, HTTP: addr, HasLoopbackServer: true})
+		if err != nil {
+			t.Fatal(err)
+		}
+		got, err := decodeMember(memberName("u-1", 7), "10.0.0.1:10001", b)
+		if err != nil || got.HasLoopbackServer != want {
+			t.Errorf("with hosts of %d bytes: got %t, %v; want %t", hostBytes, got.HasLoopbackServer, err, want)
+		}
+	}
+}
+
 func TestMeta_CarriesTheBuildIfItFits(t *testing.T) {
 	t.Parallel()
 	build := strings.Repeat("x", 128)

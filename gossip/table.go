@@ -215,7 +215,7 @@ func (t *table) recordVerified(m topology.Member) bool {
 	m.State, m.Evidence, m.LastExited = topology.MemberAlive, topology.EvidenceNone, r.member.LastExited
 	for _, gossiped := range []topology.Member{r.member, r.next} {
 		if gossiped.Incarnation == m.Incarnation {
-			m.Build = gossiped.Build // m comes from a registration, which has none.
+			m.Build, m.HasLoopbackServer = gossiped.Build, gossiped.HasLoopbackServer // A registration has neither.
 		}
 	}
 	changed := r.member != m

@@ -338,12 +338,15 @@ func TestTable_KeepsTheBuildOfAVerifiedProcess(t *testing.T) {
 		table := tableOf()
 		for i, build := range []string{"current", "next"} {
 			m := member("b", uint64(i+1), topology.MemberAlive)
-			m.Build = build
+			m.Build, m.HasLoopbackServer = build, true
 			table.observe(m)
 		}
 		table.recordVerified(member("b", incarnation, topology.MemberAlive))
 		if got := table.rows["b"].member.Build; got != want {
 			t.Errorf("incarnation %d has the build %q, want %q", incarnation, got, want)
+		}
+		if got := table.rows["b"].member.HasLoopbackServer; got != (want != "") {
+			t.Errorf("incarnation %d has HasLoopbackServer %t", incarnation, got)
 		}
 	}
 }

@@ -49,6 +49,7 @@ func (n *Node) Run(ctx context.Context, server *http.Server, grace inflight.Grac
 			return errors.Join(err, n.endRun())
 		}
 		n.logger.Info("server is listening", "addr", listener.Addr().String())
+		n.runsOnLoopback.Store(hasLoopbackServer(n.config, listener.Addr().String()))
 		if err := n.publishServer(server.Addr, listener.Addr()); err != nil {
 			n.logger.Info(`client.Transport cannot find the server: to use it, set Services["http"]`, "reason", err)
 		}
@@ -151,6 +152,16 @@ func (n *Node) publishServer(configured string, bound net.Addr) error {
 	maps.Copy(services, n.config.Services)
 	n.Connections.Services.Store(&services)
 	return nil
+}
+
+// hasLoopbackServer reports whether a node takes partitions on a network, but serves them only to its own machine.
+// bound is the address of the server of Run, or "".
+//
+// The application's own entry for the server counts instead, because it may name a proxy in the same pod. Its other
+// services do not count, because a store on loopback is a usual way to let only the node reach it.
+func hasLoopbackServer(c *config.Config, bound string) bool {
+	addr := cmp.Or(c.Services[keyed.Service], bound)
+	return addr != "" && !config.IsExposed(addr) && config.IsExposed(c.RaftAddr) && !c.ForwardOnly
 }
 
 // ensureStarted starts the node, unless the application has done so.

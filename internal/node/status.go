@@ -100,10 +100,13 @@ func (n *Node) Observations() health.Observations {
 	seen := health.Observations{
 		Node: n.ID(), NoQuorum: !n.member.hasQuorum(), Recovering: n.isRecovering(),
 		Disconnected: n.Connections.Disconnected(), ExpectsCalls: n.Readiness.ExpectsCalls(),
-		AwaitsSuccessor: n.awaitsSuccessor.Load(), Fork: n.member.fork(),
+		AwaitsSuccessor: n.awaitsSuccessor.Load(), Fork: n.member.fork(), HasLoopbackServer: n.runsOnLoopback.Load(),
 	}
 	if seen.NoQuorum {
 		seen.NoQuorumCause = n.Readiness.ExplainNoQuorum()
+	}
+	if m := n.member.Load(); m != nil {
+		seen.Members = m.gossip.Members()
 	}
 	if tables := n.Stores.attachedTables(); tables != nil {
 		seen.BuildWarnings = tables.BuildWarnings()

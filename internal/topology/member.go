@@ -59,6 +59,9 @@ type Member struct {
 	// Build is the process's Options.Build, or "" if it is unknown. It is only for display. Gossip carries it, and not
 	// the Raft log, so that it needs no cluster version and already shows during an upgrade from release 0.1.0.
 	Build string
+	// HasLoopbackServer means that only the process's own machine can reach the application's server, although its
+	// node is on a network. It is only for health. Gossip carries it like Build.
+	HasLoopbackServer bool
 }
 
 // MemberOf returns the membership entry that describes n while it is alive.

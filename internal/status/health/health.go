@@ -38,7 +38,7 @@ func Of(t *topology.Topology, seen Observations) public.Health {
 		downNodes(t), suspendedNodes(t), crashLoops(t), recovering(seen), serviceProblems(t, seen),
 		Offline(t), missingReplicas(t), unreliableData(t), faultyReplicas(t), noRoom(t), lowSpace(t),
 		blockedLeaves(t, seen), unfinishedRestore(t), paused(t), onlyForwards(t), fewVoters(t),
-		seen.BuildWarnings, seen.TableWarnings, conflicts(seen.Conflicts), unevenLoad(seen.Load),
+		loopbackServers(seen), seen.BuildWarnings, seen.TableWarnings, conflicts(seen.Conflicts), unevenLoad(seen.Load),
 	)
 	linkIncidents(t, seen, health.Problems)
 	return health

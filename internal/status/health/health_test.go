@@ -204,6 +204,17 @@ var healthCases = []struct {
 			{Kind: topology.ProblemLeaseGrowing, Node: "b", Peer: "c", Error: "it grows: look"},
 		}
 	}},
+	{"healthy loopback_server@b", "b has its server on loopback", func(c *cluster) {
+		c.seen.Members = []topology.Member{
+			{NodeID: "a", State: topology.MemberAlive},
+			{NodeID: "b", State: topology.MemberAlive, HasLoopbackServer: true},
+			{NodeID: "gone", State: topology.MemberLeft, HasLoopbackServer: true},
+		}
+	}},
+	{"healthy loopback_server@a", "name its proxy", func(c *cluster) {
+		c.seen.Members = []topology.Member{topology.MemberOf(c.a), topology.MemberOf(c.b)}
+		c.seen.HasLoopbackServer = true
+	}},
 	{"healthy placement", "uneven: check the zones", func(c *cluster) { c.seen.Conflicts = []string{"uneven"} }},
 	{"healthy uneven_load@a", "a has 2.00x its share", func(c *cluster) {
 		c.seen.Load = &load.Summary{Limit: &load.Limit{Cause: load.CausePaused, Node: "a", ShareRatio: 2}}

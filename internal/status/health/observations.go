@@ -6,6 +6,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/skshohagmiah/clusterkit/internal/topology"
 	"github.com/skshohagmiah/clusterkit/rebalance/load"
 	public "github.com/skshohagmiah/clusterkit/topology"
 )
@@ -30,6 +31,10 @@ type Observations struct {
 	AwaitsSuccessor bool
 	// Fork is the result of [FindFork] in a recent comparison of the nodes.
 	Fork string
+	// Members is its gossip table, which includes itself.
+	Members []topology.Member
+	// HasLoopbackServer is the field of that name for its own member. Gossip lacks it if Start has preceded Run.
+	HasLoopbackServer bool
 	// BuildWarnings has the risks of its own build. Only GET /status also finds those of the other nodes.
 	BuildWarnings []public.Problem
 	Measurements
@@ -75,6 +80,19 @@ func recovering(seen Observations) []public.Problem {
 		Message: "the quorum has returned, but not every primary has confirmed that it serves",
 		Advice:  "if this lasts, see GET /failovers",
 	}}
+}
+
+// loopbackServers only warns, because a proxy on the node's machine may pass the calls on. A worse status would then
+// block the rollouts of a cluster that works.
+func loopbackServers(seen Observations) (problems []public.Problem) {
+	for _, m := range seen.Members {
+		if m.State == topology.MemberAlive && (m.HasLoopbackServer || m.NodeID == seen.Node && seen.HasLoopbackServer) {
+			problems = append(problems, warning(public.ProblemLoopbackServer, m.NodeID,
+				m.NodeID+" has its server on loopback, so clients on other machines cannot reach it",
+				`use an address such as ":9080" for the server, or name its proxy in Options.Services["http"]`)...)
+		}
+	}
+	return problems
 }
 
 func conflicts(texts []string) (problems []public.Problem) {
