@@ -1,8 +1,10 @@
 # Every target does its own set-up. A machine needs only Go 1.27, make and bash.
 .DEFAULT_GOAL := help
 
-# All targets share one build cache. Only the race detector and dragonboat need cgo.
+# All targets share one build cache with scripts/test.sh, and with other clones. Only the race detector and dragonboat
+# need cgo.
 export CGO_ENABLED := 0
+export GOFLAGS := $(shell go env GOFLAGS) -trimpath
 
 .PHONY: help demo test lint test-long fixtures faults jepsen kubernetes bench bench-peers compose-up compose-down clean bin/bench
 
@@ -12,8 +14,8 @@ help:
 demo: bin/bench ## show the hook, then kill two of five nodes under load (KEEP=1 leaves them running)
 	@bin/bench demo $(if $(KEEP),-keep)
 
-test: ## test the pure packages, the components, and each feature on one cluster
-	@scripts/test.sh quick
+test: ## test the pure packages, the components, and each feature on one cluster (RACE=1 adds the race detector)
+	@scripts/test.sh $(if $(RACE),quick_race,quick)
 
 lint: ## run the linters
 	@scripts/test.sh lint

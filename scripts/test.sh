@@ -10,7 +10,8 @@ cd "$(dirname "$0")/.."
 source scripts/unset-variables.sh
 
 quick="vet components features"
-ci="lint system race crashes+redis alerts" # crashes and redis mostly wait
+quick_race="vet plain race" # the same tests, with the race detector where it can find something
+ci="lint system crashes+redis alerts" # crashes and redis mostly wait
 long="full matrix matrix-short-lease sequences mutations raft-histories histories store-histories engine-histories
 	race-system race-tables race-rest portable peers gin sqlite postgres cross install release-check faults rollout upgrade
 	soak monitoring attack page browser"
@@ -26,7 +27,9 @@ matrix=./internal/systemtest/matrix
 # Most tests in these directories compute on one goroutine, so only the long tier runs them with the race detector.
 computing_dirs="./rebalance ./replica/internal/storage/..."
 
-export CGO_ENABLED=0
+# With the same flags, make, CI and clones in other directories share one build cache.
+GOFLAGS="$(go env GOFLAGS) -trimpath"
+export CGO_ENABLED=0 GOFLAGS
 cores=$(getconf _NPROCESSORS_ONLN)
 
 # except prints the packages on its input that match none of the patterns in its arguments.
@@ -36,6 +39,19 @@ except() { grep -vxF "$(go list "$@")"; }
 concurrent_packages() {
 	go list -f '{{.ImportPath}} {{.Imports}} {{.TestImports}} {{.XTestImports}}' ./... |
 		awk '/[[ ](context|sync|sync\/atomic)[] ]/ { print $1 }'
+}
+
+# racing_components prints the packages of the quick tier that the step race runs.
+racing_components() { concurrent_packages | except $system_dirs $computing_dirs; }
+
+# race_sensitive_packages prints the packages whose tests check less under the race detector. It hides allocations,
+# which package fuzz measures, and it turns raw TCP calls off.
+race_sensitive_packages() {
+	go list -f '{{.ImportPath}} {{.Imports}} {{.TestImports}} {{.XTestImports}}' ./... |
+		awk '/\/(testutil\/fuzz|transport\/rawconn)[] ]/ { print $1 }'
+	go list -f '{{.ImportPath}} {{.Dir}}' ./... | while read -r package dir; do
+		if grep -qsE 'RaceEnabled|AllocsPerRun|ReadMemStats|^//go:build .*race' "$dir"/*.go; then echo "$package"; fi
+	done
 }
 
 # run_tests is go test with the settings that suit most of our tests. They write files but never lose power, so they
@@ -114,6 +130,20 @@ step_features() { ## each feature on three nodes, whose leader is killed
 	run_tests -run '^TestMatrix$/./^kill-leader$/3-nodes' $matrix
 }
 
+# With RACE=1, these two steps replace components and features.
+
+step_plain() { ## the components whose tests the step race leaves out or weakens
+	local covered
+	covered=$(racing_components | grep -vxF "$(race_sensitive_packages)")
+	run_tests -short $(go list ./... | except $system_dirs $covered)
+}
+
+step_race() { ## the race detector on the concurrent components, and on each feature in a crash
+	components() { run_race_tests -short $(racing_components); }
+	features() { run_race_tests -run '^TestMatrix$/./^kill-leader$/3-nodes' $matrix; }
+	together features components # With the race detector, a process in virtual time uses only one core.
+}
+
 # CI adds these steps.
 
 step_lint() { ## golangci-lint; the first run builds it, which takes several minutes
@@ -126,12 +156,6 @@ step_system() { ## whole clusters, each event of the matrix once, the manual, an
 	library() { run_tests -p "$cores" -short $system_dirs; }
 	modules() { in_modules "$other_modules" run_tests -p 1 -short ./...; } # They often wait for real processes.
 	together modules library
-}
-
-step_race() { ## the race detector on the concurrent components, and on each feature in a crash
-	components() { run_race_tests -short $(concurrent_packages | except $system_dirs $computing_dirs); }
-	features() { run_race_tests -run '^TestMatrix$/./^kill-leader$/3-nodes' $matrix; }
-	together features components # With the race detector, a process in virtual time uses only one core.
 }
 
 step_crashes() { ## four faults on real processes; skipped where network namespaces are not allowed
@@ -292,7 +316,7 @@ step_browser() { ## Chromium verifies nodes that use a secret, and reconnects to
 }
 
 print_help() {
-	for tier in quick ci long; do
+	for tier in quick quick_race ci long; do
 		echo "$tier:" ${!tier}
 	done
 	echo
@@ -306,7 +330,7 @@ for name in "${@:-help}"; do
 		print_help
 		exit
 		;;
-	quick | ci | long) steps+=" ${!name}" ;;
+	quick | quick_race | ci | long) steps+=" ${!name}" ;;
 	*)
 		if ! declare -F "step_${name%%+*}" "step_${name#*+}" >/dev/null; then
 			echo "there is no step or tier \"$name\": \"scripts/test.sh help\" lists them" >&2

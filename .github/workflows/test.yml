@@ -26,9 +26,9 @@ jobs:
         with:
           go-version-file: go.mod
           cache-dependency-path: "**/go.sum"
-      - run: make test
+      - run: make test RACE=1
       - run: sudo apt-get update && sudo apt-get install -y redis-server prometheus haproxy jq rsync
-      - run: scripts/test.sh system race redis alerts
+      - run: scripts/test.sh system redis alerts
       - run: TIMING=false scripts/test.sh peers gin sqlite upgrade cross install release-check
 
   # Windows has no make, so this job calls go test itself.
