@@ -13,6 +13,7 @@ import (
 	"github.com/skshohagmiah/clusterkit/internal/topology"
 	"github.com/skshohagmiah/clusterkit/raftstore/fsm"
 	"github.com/skshohagmiah/clusterkit/raftstore/internal/disk"
+	"github.com/skshohagmiah/clusterkit/raftstore/recovery"
 )
 
 // commitNames commits count entries, and waits until all running members have applied them.
@@ -161,7 +162,7 @@ func readVote(t *testing.T, dir string) string {
 	if err != nil {
 		t.Fatal(err)
 	}
-	log, err := disk.OpenLogReadOnly(id)
+	log, err := recovery.OpenLogReadOnly(id)
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -107,12 +107,12 @@ func writeSnapshot(id *disk.Identity, meta raft.SnapshotMeta, t *topology.Topolo
 	if err != nil {
 		return "", fmt.Errorf("raftstore: write snapshot: %w", err)
 	}
-	logs, err := disk.OpenLogForRecovery(id)
+	logs, err := openLog(id)
 	if err != nil {
 		return "", err
 	}
 	defer func() { err = errors.Join(err, logs.Close()) }()
-	term, err := logs.Term()
+	term, err := termOf(logs)
 	if err == nil && term < meta.Term { // A vote names its own term, so it stays valid.
 		err = logs.SetUint64([]byte(termKey), meta.Term)
 	}

@@ -56,7 +56,7 @@ func readStateUpTo(id *disk.Identity, limit uint64) (_ State, err error) {
 	if !id.HasLog() {
 		return State{}, noStateError(dir)
 	}
-	logs, err := disk.OpenLogReadOnly(id)
+	logs, err := OpenLogReadOnly(id)
 	if err != nil {
 		return State{}, err
 	}
@@ -78,7 +78,7 @@ func readStateUpTo(id *disk.Identity, limit uint64) (_ State, err error) {
 		return State{}, fmt.Errorf("raftstore: %s and %s are inconsistent: %w: %s",
 			path, snapshots, err, disk.KeepAdvice)
 	}
-	state.Term, err = logs.Term()
+	state.Term, err = termOf(logs)
 	if err != nil {
 		return State{}, err
 	}

@@ -34,7 +34,7 @@ type StoppedStore struct {
 // It returns an error that names the file if the directory is in use, is not a DataDir, belongs to another
 // NodeID, has no cluster state, or is corrupt.
 func OpenStopped(dir, nodeID string) (*StoppedStore, error) {
-	id, err := disk.ReadExistingIdentity(dir, nodeID)
+	id, err := readIdentity(dir, nodeID)
 	if err != nil {
 		return nil, err
 	}

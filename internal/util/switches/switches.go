@@ -3,6 +3,7 @@
 package switches
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"os"
@@ -23,28 +24,17 @@ const (
 
 // On reports whether the optimization is allowed. It reads the environment on every call, and
 // returns false for an invalid value. It is safe for concurrent use.
-func (s Switch) On() bool {
-	on, _ := s.read() // Check reports the error
-	return on
-}
+func (s Switch) On() bool { return s.value() == "on" }
 
-func (s Switch) read() (on bool, err error) {
-	switch value := setting.Trim(os.Getenv(string(s))); value {
-	case "", "on":
-		return true, nil
-	case "off":
-		return false, nil
-	default:
-		return false, fmt.Errorf(`environment variable %s has the invalid value %q: set it to "on" or "off"`, s, value)
-	}
-}
+func (s Switch) value() string { return cmp.Or(setting.Trim(os.Getenv(string(s))), "on") }
 
 // Check returns an error that names every switch with an invalid value, or nil.
-func Check() error {
-	var errs []error
+func Check() (err error) {
 	for _, s := range []Switch{RawTCP, GroupCommit} {
-		_, err := s.read()
-		errs = append(errs, err)
+		if value := s.value(); value != "on" && value != "off" {
+			const format = `environment variable %s has the invalid value %q: set it to "on" or "off"`
+			err = errors.Join(err, fmt.Errorf(format, s, value))
+		}
 	}
-	return errors.Join(errs...)
+	return err
 }

@@ -20,5 +20,5 @@
 // same node's files.
 //
 // While Raft runs, [Health] reports failed and stalled writes. Package raftstore/recovery opens the DataDir of a
-// stopped node with [ReadExistingIdentity] and [OpenLogReadOnly].
+// stopped node with [ReadExistingIdentity], [OpenFile] and [NewLog].
 package disk

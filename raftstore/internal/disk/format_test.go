@@ -45,7 +45,7 @@ func TestStorage_MatchesTheGoldenFiles(t *testing.T) {
 		appendChecksum(&raft.Log{Index: 5, Term: 2, Data: []byte("data")}).Extensions,
 		tail.Data, tail.Extensions,
 		appendValueChecksum(keyTerm, []byte{7: 2}),
-		keyUUID, keyFormat, keySnapshot)
+		KeyUUID, keyFormat, keySnapshot)
 	meta := &raft.SnapshotMeta{Index: 5, Term: 2, Configuration: sampleConfiguration(), ConfigurationIndex: 3}
 	golden.Binary(t, "testdata/v1-snapshot-header.golden", snapshotHeader(meta))
 }

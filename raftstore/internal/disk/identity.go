@@ -102,6 +102,11 @@ func ReadIdentity(dir, nodeID string) (*Identity, error) {
 	return lockIdentity(dir, func(i *Identity) error { return i.loadOrCreate(nodeID) })
 }
 
+// ReadExistingIdentity is like ReadIdentity, but creates only the lock file. An empty nodeID matches any node.
+func ReadExistingIdentity(dir, nodeID string) (*Identity, error) {
+	return lockIdentity(dir, func(i *Identity) error { return i.load(nodeID, KeepAdvice) })
+}
+
 // lockIdentity locks the DataDir and calls load to read the identity. It releases the lock if load fails.
 func lockIdentity(dir string, load func(*Identity) error) (*Identity, error) {
 	lock, err := lockDir(filepath.Join(dir, lockFile))

@@ -66,7 +66,7 @@ func TestStoreLog_KeepsVersion11UntilTheMigrationIsApplied(t *testing.T) {
 	if err := errors.Join(id.BeginRun(), id.update(setVersion)); err != nil {
 		t.Fatal(err)
 	}
-	log, err := OpenLogForRecovery(id)
+	log, err := OpenLog(id, NewHealth(func(error) {}), nil)
 	if err != nil {
 		t.Fatal(err)
 	}

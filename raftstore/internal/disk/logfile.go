@@ -13,21 +13,18 @@ import (
 	bbolterrors "go.etcd.io/bbolt/errors"
 )
 
-// openBolt verifies and opens the log file, or creates it, and binds it to the identity.
-func openBolt(id *Identity) (db *raftboltdb.BoltStore, err error) {
+// OpenBolt verifies and opens the log file, or creates it, and binds it to the identity.
+func OpenBolt(id *Identity) (db *raftboltdb.BoltStore, err error) {
 	path := id.path(LogFile)
 	if isNonEmptyFile(path) {
-		err = catchPanic(func() error { return verifyLogFile(path) })
+		err = VerifyFile(path)
 	}
-	if err != nil && !id.HasLog() && !errors.Is(err, bbolterrors.ErrTimeout) && !errors.Is(err, fs.ErrPermission) {
+	if err != nil && !id.HasLog() && !errors.Is(err, ErrInUse) && !errors.Is(err, fs.ErrPermission) {
 		// The node's first start was interrupted while it created the file, so the file holds no data.
 		err = os.Remove(path)
 	}
 	if err == nil {
-		err = catchPanic(func() error {
-			db, err = raftboltdb.New(raftboltdb.Options{Path: path, BoltOptions: boltOptions(false)})
-			return err
-		})
+		db, err = OpenFile(path, false)
 	}
 	if err != nil {
 		return nil, openError(path, err)
@@ -36,6 +33,18 @@ func openBolt(id *Identity) (db *raftboltdb.BoltStore, err error) {
 		return nil, errors.Join(err, db.Close())
 	}
 	return db, nil
+}
+
+// VerifyFile checks a log file without changing it.
+func VerifyFile(path string) error { return catchPanic(func() error { return verifyLogFile(path) }) }
+
+// OpenFile opens a log file that is new, or has passed VerifyFile.
+func OpenFile(path string, readOnly bool) (db *raftboltdb.BoltStore, err error) {
+	err = catchPanic(func() error {
+		db, err = raftboltdb.New(raftboltdb.Options{Path: path, BoltOptions: boltOptions(readOnly)})
+		return err
+	})
+	return db, err
 }
 
 // boltOptions returns the options for the log file. The free list is stored in the file, so that
@@ -48,8 +57,11 @@ func boltOptions(readOnly bool) *bbolt.Options {
 	}
 }
 
+// ErrInUse is the error of VerifyFile and OpenFile if another process holds the file.
+var ErrInUse = bbolterrors.ErrTimeout
+
 func openError(path string, err error) error {
-	if errors.Is(err, bbolterrors.ErrTimeout) {
+	if errors.Is(err, ErrInUse) {
 		return fmt.Errorf("raftstore: open %s: another process uses this DataDir: stop it, or choose another DataDir",
 			path)
 	}
@@ -101,7 +113,7 @@ func isKnownKey(bucket string, key []byte) bool {
 	case "logs":
 		return len(key) == 8 // a big-endian uint64 index
 	case "conf":
-		return slices.ContainsFunc([][]byte{keyTerm, keyVoteTerm, keyVotedFor, keyUUID, keyFormat, keySnapshot},
+		return slices.ContainsFunc([][]byte{keyTerm, keyVoteTerm, keyVotedFor, KeyUUID, keyFormat, keySnapshot},
 			func(k []byte) bool { return bytes.Equal(k, key) })
 	}
 	return false
@@ -110,8 +122,8 @@ func isKnownKey(bucket string, key []byte) bool {
 // bindLogToIdentity writes the identity's UUID into a new log. It rejects a log that has another UUID. It
 // also rejects a log without a UUID if the identity has had a log before.
 func bindLogToIdentity(db *raftboltdb.BoltStore, id *Identity, path string) error {
-	owner, err := db.Get(keyUUID)
-	if isStoreFailure(err) {
+	owner, err := db.Get(KeyUUID)
+	if IsStoreFailure(err) {
 		return fmt.Errorf("raftstore: read %s: %w: %s", path, err, AdviceFor(err))
 	}
 	last, err := db.LastIndex()
@@ -126,7 +138,7 @@ func bindLogToIdentity(db *raftboltdb.BoltStore, id *Identity, path string) erro
 	case last != 0:
 		return fmt.Errorf("raftstore: %s holds entries of an unknown node: %s", path, moveAsideAdvice)
 	}
-	if err := db.Set(keyUUID, []byte(id.UUID())); err != nil {
+	if err := db.Set(KeyUUID, []byte(id.UUID())); err != nil {
 		return fmt.Errorf("raftstore: write %s: %w: DataDir must have free space", path, err)
 	}
 	return id.markLogCreated()

@@ -284,7 +284,7 @@ func (s *Snapshots) verifyAndPrune(logger *slog.Logger) error {
 // entry that this node has stored.
 func VerifyCoverage(snapshotIndex uint64, l *Log) error {
 	recordedIndex, err := l.readUint64(keySnapshot)
-	if isStoreFailure(err) {
+	if IsStoreFailure(err) {
 		return fmt.Errorf("%s: %w", keySnapshot, err)
 	}
 	if last := max(snapshotIndex, l.tail.Load()); last < recordedIndex {

@@ -26,8 +26,8 @@ const tailIndex = math.MaxUint64
 // These are the only keys in the stable store. verifyLogFile rejects any other key, because a corrupt key
 // name could hide a stored vote.
 var (
-	// keyUUID holds the UUID of the identity that owns the log file.
-	keyUUID = []byte("clusterkit.uuid")
+	// KeyUUID holds the UUID of the identity that owns the log file.
+	KeyUUID = []byte("clusterkit.uuid")
 	// keyFormat holds logFormat. It is written after the first tail record.
 	keyFormat = []byte("clusterkit.form")
 	// keySnapshot holds the last index of the newest completed snapshot.
@@ -64,7 +64,7 @@ func (l *Log) firstIndex() (uint64, error) {
 func (l *Log) loadTail(readOnly bool) error {
 	return catchPanic(func() error {
 		format, err := l.readUint64(keyFormat)
-		if isStoreFailure(err) {
+		if IsStoreFailure(err) {
 			return fmt.Errorf("%s: %w", keyFormat, err)
 		}
 		initialized := err == nil
@@ -179,7 +179,7 @@ func (l *Log) verifyLog(snapshotIndex uint64) error {
 			return fmt.Errorf("%s: %w", keyTerm, err)
 		}
 		for _, key := range [][]byte{keyVoteTerm, keyVotedFor} {
-			if _, err := l.readValue(key); isStoreFailure(err) {
+			if _, err := l.readValue(key); IsStoreFailure(err) {
 				return fmt.Errorf("%s: %w", key, err)
 			}
 		}
