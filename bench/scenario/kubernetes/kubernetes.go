@@ -1,5 +1,5 @@
 // Package kubernetes tests deploy/kubernetes on a real control plane and kubelet, which lab.sh
-// builds and starts on this machine. Pods are updated, killed, evicted, scaled and replaced while
+// builds and starts on this machine. Pods are upgraded, killed, evicted, scaled and replaced while
 // a client writes. No acknowledged write may be lost, and no request may fail in a planned change.
 // "make kubernetes" builds the pods' programs from examples/kubernetes, and runs it.
 package kubernetes
@@ -25,13 +25,15 @@ var labScript string
 //go:embed operator.sh
 var operatorScript string
 
+const testNames = "deployment, statefulset, scaling, uninstall or upgrade"
+
 // Command is the kubernetes subcommand. If the machine lacks a prerequisite, it only reports that.
 var Command = command.Command{
 	Name:    "kubernetes",
 	Summary: "test deploy/kubernetes on a real control plane (needs root and Docker; use make kubernetes)",
 	Setup: func(flags command.Flags) command.Run {
 		keep := flags.Bool("keep", false, "leave Kubernetes running until Ctrl-C")
-		only := flags.String("only", "", "run one test: deployment, statefulset, scaling or uninstall (default: all)")
+		only := flags.String("only", "", "run one test: "+testNames+" (default: all)")
 		isPause := flags.Bool("pause", false, "run as the sandbox process of a pod; lab.sh uses this")
 		return func(ctx context.Context, env *command.Env) error {
 			if *isPause {
@@ -42,11 +44,11 @@ var Command = command.Command{
 				env.Report.Note("Kubernetes was not tested: %v", err)
 				return nil
 			}
-			kinds := slices.DeleteFunc([]kind{deployment, statefulSet, scaling, uninstall}, func(k kind) bool {
+			kinds := slices.DeleteFunc([]kind{deployment, statefulSet, scaling, uninstall, upgrade}, func(k kind) bool {
 				return *only != "" && k.name != *only
 			})
 			if len(kinds) == 0 {
-				return fmt.Errorf("there is no test %q: use deployment, statefulset, scaling or uninstall", *only)
+				return fmt.Errorf("there is no test %q: use %s", *only, testNames)
 			}
 			return run(ctx, env, kinds, *keep)
 		}
@@ -110,7 +112,10 @@ func run(ctx context.Context, env *command.Env, kinds []kind, keep bool) (err er
 		return err
 	}
 	l := &lab{dir: filepath.Join(root, "bin", "kubernetes")}
-	if err := l.script(ctx, "build", "down"); err != nil { // an earlier run may have left processes
+	if err := cluster.Export(ctx, cluster.LastRelease().Commit, filepath.Join(l.dir, "release")); err != nil {
+		return err
+	}
+	if err := l.script(ctx, "build_release", "build", "down"); err != nil { // an earlier run may have left processes
 		return err
 	}
 	defer func() {

@@ -1,7 +1,7 @@
 #!/usr/bin/env bash
 # A Kubernetes on one machine: etcd, the control plane, and a kubelet with a containerd of
 # its own, all in the directory K. It needs root.
-# usage: K=DIRECTORY lab.sh build | up | prepare | down
+# usage: K=DIRECTORY lab.sh build | build_release | up | prepare | down
 set -euo pipefail
 version=1.34.4
 K=$(realpath -m "${K:?a directory for programs, images and volumes}")
@@ -30,6 +30,14 @@ build() {
 		(cd deb && apt-get -o APT::Sandbox::User=root download -qq etcd-server containernetworking-plugins && for f in *.deb; do dpkg -x "$f" .; done)
 		cp deb/usr/bin/etcd bin/
 	fi
+}
+
+# build_release builds the template from the source of a release in the directory release. It keeps only the manifests.
+build_release() {
+	CGO_ENABLED=0 go build -C release/examples -trimpath -ldflags='-s -w' -o "$K/images/release/app" ./kubernetes/stateful
+	rm -rf release-manifests
+	mv release/deploy/kubernetes release-manifests
+	rm -rf release
 }
 
 start() { # start NAME COMMAND…
@@ -136,6 +144,7 @@ up() {
 	start apiserver bin/kube-apiserver --etcd-servers $client --bind-address $api --advertise-address $api --cert-dir pki \
 		--service-cluster-ip-range 10.97.0.0/16 --endpoint-reconciler-type none --service-account-issuer https://kubernetes.default.svc \
 		--service-account-signing-key-file pki/sa.key --service-account-key-file pki/sa.pub --token-auth-file pki/tokens.csv --allow-privileged --authorization-mode RBAC \
+		--service-account-extend-token-expiration=false \
 		--kubelet-preferred-address-types InternalIP --feature-gates PodTopologyLabelsAdmission=true # the default from 1.35 on
 	export KUBECONFIG=$K/pki/kubeconfig
 	for _ in {1..240}; do kubectl get --raw /readyz >/dev/null 2>&1 && break; sleep 0.5; done
@@ -149,14 +158,10 @@ up() {
 	start kubelet bin/kubelet --config kubelet.yaml --kubeconfig "$KUBECONFIG" --root-dir "$K/kubelet" --cert-dir pki --hostname-override node-a --node-ip $api
 }
 
-# prepare creates the Secret as in docs/kubernetes.md, the volumes, and a Kustomize overlay for each test.
+# prepare creates the volumes, and the Secret as in docs/kubernetes.md.
 prepare() {
 	for _ in {1..120}; do kubectl get node/node-a serviceaccount/default >/dev/null 2>&1 && break; sleep 0.5; done
-	overlay statefulset statefulset stateful-1
-	overlay scaling statefulset slow-copies
-	overlay uninstall statefulset stateful-1
-	overlay deployment deployment stateless-1
-	for i in {1..25}; do # Kubernetes does not reuse the volume of a deleted claim.
+	for i in {1..30}; do # Kubernetes does not reuse the volume of a deleted claim.
 		mkdir "volumes/$i" # Root owns it, like a new disk.
 		kubectl create -f - <<-YAML
 			apiVersion: v1
@@ -170,17 +175,6 @@ prepare() {
 	clusterkit keys generate >secret
 	kubectl create secret generic app-secret --from-file=secret
 } >logs/prepare.log
-
-overlay() { # overlay NAME KIND TAG
-	mkdir -p "$1"
-	cat >"$1/kustomization.yaml" <<-YAML
-		resources: [../../../deploy/kubernetes/$2]
-		images: [{name: registry.example.com/app, newName: test.local/app, newTag: $3}]
-		patches: # Nine pods must fit onto a machine with two cores.
-		  - target: {kind: StatefulSet}
-		    patch: '[{"op": "replace", "path": "/spec/template/spec/containers/0/resources/requests/cpu", "value": "100m"}]'
-	YAML
-}
 
 down() {
 	for c in kubelet scheduler controllers apiserver etcd; do stop $c; done

@@ -10,14 +10,94 @@ pods() { kubectl get pods -l app=app -o "jsonpath={range .items[*]}$1{'\n'}{end}
 # expect WHAT GOT PATTERN
 expect() { [[ $2 =~ $3 ]] || { echo "$1: got '$2', want '$3'" && exit 1; }; }
 
+# copy_manifests DIRECTORY KIND TAG replaces the operator's copy of deploy/kubernetes, and sets the image in it.
+# The overlay app adds what only this machine needs.
+copy_manifests() {
+	rm -rf manifests app
+	cp -r "$1" manifests
+	set_tag "$2" "$3"
+	mkdir app
+	cat >app/kustomization.yaml <<-YAML
+		resources: [../manifests/$2]
+		images: [{name: registry.example.com/app, newName: test.local/app}]
+		patches: # Nine pods must fit onto a machine with two cores.
+		  - target: {kind: StatefulSet}
+		    patch: |
+		      - op: replace
+		        path: /spec/template/spec/containers/0/resources/requests/cpu
+		        value: 100m
+	YAML
+}
+
+apply() { kubectl apply -k app; }
+
+deploy() { # deploy KIND TAG
+	copy_manifests ../../deploy/kubernetes "$@"
+	apply
+}
+
+# edit FILE PATTERN REPLACEMENT changes the operator's copy of a file. It fails if the file lacks the pattern.
+edit() {
+	grep -qE "$2" "manifests/$1" || { echo "$1 lacks '$2'" && exit 1; }
+	sed -i -E "s|$2|$3|" "manifests/$1"
+}
+
+set_tag() { edit "$1/kustomization.yaml" 'newTag: "[^"]*"' "newTag: \"$2\""; } # set_tag KIND TAG
+
+set_replicas() { edit "$1/$1.yaml" '^  replicas: [0-9]+' "  replicas: $2"; } # set_replicas KIND COUNT
+
+set_first_ordinal() {
+	sed -i '/^  ordinals:/d' manifests/statefulset/statefulset.yaml
+	edit statefulset/statefulset.yaml '^spec:' "spec:\n  ordinals: {start: $1}"
+}
+
+list_members() { # list_members ORDINAL…
+	local members=
+	for i; do members+=",app-$i=app-$i.app-nodes:8080"; done
+	edit statefulset/statefulset.yaml 'value: app-[0-9]=.*' "value: ${members#,}"
+}
+
+scale() { # scale COUNT [KIND]
+	set_replicas "${2:-statefulset}" "$1"
+	apply
+}
+
+# size_after_apply prints the replicas that the StatefulSet would have after apply. It changes nothing.
+size_after_apply() {
+	kubectl apply -k app --dry-run=server -o 'jsonpath={.items[?(@.kind=="StatefulSet")].spec.replicas}'
+}
+
+# keeps_pods COMMAND… runs a command that must neither change the StatefulSet nor end a pod.
+keeps_pods() {
+	state() {
+		kubectl get statefulset/app -o 'jsonpath={.spec.replicas} pods in generation {.metadata.generation}: '
+		pods '{.metadata.uid}{.metadata.deletionTimestamp}'
+	}
+	local before
+	before=$(state)
+	"$@"
+	expect "the pods" "$(state)" "^$before$"
+}
+
+# token_seconds POD prints the lifetime of the token that a pod reads.
+token_seconds() {
+	local uid claims
+	uid=$(kubectl get pod "$1" -o 'jsonpath={.metadata.uid}')
+	claims=$(cut -d. -f2 "kubelet/pods/$uid"/volumes/kubernetes.io~projected/*/token | tr _- /+)
+	while ((${#claims} % 4)); do claims+==; done
+	[[ $(base64 -d <<<"$claims") =~ \"exp\":([0-9]+),\"iat\":([0-9]+) ]] && echo $((BASH_REMATCH[1] - BASH_REMATCH[2]))
+}
+
 roll_out() { # roll_out KIND TAG
-	kubectl set image "$1/app" "app=test.local/app:$2"
+	set_tag "$1" "$2"
+	apply
 	kubectl rollout status "$1/app" --timeout=4m
 }
 
 # stall KIND TAG REASON rolls out a faulty build. It must stop at one unready pod, which logs the reason.
 stall() {
-	kubectl set image "$1/app" "app=test.local/app:$2"
+	set_tag "$1" "$2"
+	apply
 	expect "the rollout" "$(kubectl rollout status "$1/app" --timeout=45s 2>&1)" "timed out"
 	local faulty
 	faulty=$(pods "{.metadata.name} $ready {.spec.containers[0].image}" | grep ":$2")
@@ -25,23 +105,10 @@ stall() {
 	expect "the log" "$(kubectl logs "${faulty%% *}")" "$3"
 }
 
-roll_back() { # roll_back KIND
-	kubectl rollout undo "$1/app"
-	kubectl rollout status "$1/app" --timeout=4m
-}
-
 # evict POD does what kubectl drain would.
 evict() {
 	kubectl create --raw "/api/v1/namespaces/default/pods/$1/eviction" -f - \
 		<<<'{"apiVersion": "policy/v1", "kind": "Eviction", "metadata": {"name": "'"$1"'"}}'
-}
-
-scale() { kubectl scale statefulset/app --replicas="$1"; }
-
-list_members() { # list_members ORDINAL…
-	local members=
-	for i; do members+=",app-$i=app-$i.app-nodes:8080"; done
-	kubectl set env statefulset/app "INITIAL_MEMBERS=${members#,}"
 }
 
 # await_log POD PATTERN waits for a line in the log of a pod.
@@ -82,7 +149,7 @@ offline() {
 }
 
 stop_all() { # stop_all KIND
-	kubectl scale "$1/app" --replicas=0
+	scale 0 "$1"
 	kubectl wait pods -l app=app --for=delete --timeout=2m
 }
 

@@ -12,7 +12,7 @@ import (
 	"github.com/skshohagmiah/clusterkit/internal/lab/workload"
 )
 
-// kind is a test of a directory of deploy/kubernetes. Its name is that of its overlay in lab.sh.
+// kind is a test of a directory of deploy/kubernetes.
 type kind struct {
 	name    string
 	hasData bool
@@ -29,23 +29,26 @@ type step struct {
 	commands string // see operator.sh
 }
 
+const labelZone = "kubectl label node node-a topology.kubernetes.io/zone=zone-a --overwrite; "
+
 var statefulSet = kind{
 	name: "statefulset", hasData: true, zone: "zone-a",
-	deploy: "kubectl label node node-a topology.kubernetes.io/zone=zone-a; kubectl apply -k statefulset",
+	deploy: labelZone + "deploy statefulset stateful-1",
 	steps: []step{
 		{name: "rolling update", pods: 3, commands: "roll_out statefulset stateful-2"},
 		{name: "a build whose state machine fails", pods: 3, commands: `
 			stall statefulset broken-machine "has stopped, and works on another node"
-			roll_back statefulset`},
+			roll_out statefulset stateful-2`},
 		{name: "a build that changes a table's type", pods: 3, commands: `
 			stall statefulset changed-type "declare the table as before"
-			roll_back statefulset`},
+			roll_out statefulset stateful-2`},
 		{name: "evict two pods", pods: 3, commands: `
 			evict app-0
 			expect "the second eviction" "$(evict app-2 2>&1)" "disruption budget"`},
 		{name: "delete two pods", pods: 3, commands: "kubectl delete pod app-0 app-2"},
 		{name: "lose one pod", pods: 3, isOutage: true, commands: "lose app-1"},
 		{name: "scale out", pods: 5, commands: "scale 5"},
+		{name: "apply again", pods: 5, commands: "keeps_pods apply"},
 		{name: "an operator's leave lasts until the pod is deleted", pods: 5, commands: `
 			operate app-0 leave app-4 --wait --timeout=2m
 			await_log app-4 "to let it join again, delete the pod"
@@ -53,19 +56,17 @@ var statefulSet = kind{
 		{name: "scale in", pods: 3, commands: "scale 3"},
 		{name: "recover a lost quorum", pods: 3, isOutage: true, commands: `
 			kubectl cordon node-a; lose app-0 app-1; stop_all statefulset; kubectl uncordon node-a
-			list_members 2
 			offline inspect; offline recover; offline recover,--yes
 			kubectl delete pvc data-app-0 data-app-1
-			kubectl patch statefulset app -p '{"spec":{"replicas":1,"ordinals":{"start":2}}}'
+			list_members 2; set_first_ordinal 2; scale 1
 			kubectl rollout status statefulset/app --timeout=2m
-			kubectl patch statefulset app -p '{"spec":{"replicas":3,"ordinals":{"start":0}}}'
+			set_first_ordinal 0; scale 3
 			kubectl rollout status statefulset/app --timeout=4m
-			list_members 0 1 2
+			list_members 0 1 2; apply
 			kubectl rollout status statefulset/app --timeout=4m`},
 		{name: "reuse the volumes of nodes that left", pods: 6, commands: "scale 6"},
 		{name: "retire the first volumes", pods: 3, commands: `
-			list_members 3 4 5
-			kubectl patch statefulset app -p '{"spec":{"replicas":3,"ordinals":{"start":3}}}'
+			list_members 3 4 5; set_first_ordinal 3; scale 3
 			kubectl rollout status statefulset/app --timeout=4m`},
 		// The pods get new addresses, and the nodes that formed the cluster no longer exist.
 		{name: "lose all pods", pods: 3, isOutage: true, commands: "lose app-{3..5}"},
@@ -75,8 +76,7 @@ var statefulSet = kind{
 // scaling uses only kubectl. Its build makes the copies of a scale-in slow.
 var scaling = kind{
 	name: "scaling", hasData: true, zone: "zone-a",
-	deploy: `
-		kubectl label node node-a topology.kubernetes.io/zone=zone-a --overwrite; kubectl apply -k scaling
+	deploy: labelZone + `deploy statefulset slow-copies
 		expect "the permissions" "$(may get statefulset/app) $(may get statefulset/other) $(may list pods)" "^yes no no$"`,
 	steps: []step{
 		{name: "3 to 9", pods: 9, commands: "scale 9"},
@@ -111,7 +111,7 @@ var scaling = kind{
 // A pause makes their leave last. The volumes remain, so the application then returns with its data.
 var uninstall = kind{
 	name: "uninstall", hasData: true, zone: "zone-a",
-	deploy: "kubectl label node node-a topology.kubernetes.io/zone=zone-a --overwrite; kubectl apply -k uninstall",
+	deploy: labelZone + "deploy statefulset stateful-1",
 	steps: []step{
 		{name: "3 to 5", pods: 5, commands: "scale 5"},
 		{name: "a shorter grace period ends a blocked leave", pods: 5, commands: `
@@ -127,34 +127,66 @@ var uninstall = kind{
 			for pod in app-3 app-4; do await_log $pod "so the node leaves"; done
 			logs=$(
 				for pod in app-3 app-4; do timeout 200 kubectl logs -f $pod & done
-				kubectl delete -k uninstall
+				kubectl delete -k app
 				kubectl wait pods -l app=app --for=delete --timeout=3m
 			)
 			expect "the pods" "$(pods {.metadata.name})" "^$"
 			expect "the logs" "$logs" "no node that stays is up, so it stops with its data"
-			kubectl apply -k uninstall; scale 5
+			scale 5
 			kubectl rollout status statefulset/app --timeout=4m
 			operate app-0 resume`},
 	},
 }
 
+// upgrade begins with the manifests and the build of the last release, and ends with an autoscaler. "kubectl scale"
+// stands in for that, because both write the same subresource. Dry runs show that each precaution is needed.
+var upgrade = kind{
+	name: "upgrade", hasData: true, zone: "zone-a",
+	deploy: labelZone + "copy_manifests release-manifests statefulset release; apply",
+	steps: []step{
+		{name: "scale without the manifest", pods: 5, commands: "kubectl scale statefulset/app --replicas=5"},
+		{name: "roll out today's manifests and build", pods: 5, commands: `
+			copy_manifests ../../deploy/kubernetes statefulset stateful-1
+			expect "the size with the file's replicas" "$(size_after_apply)" "^3$"
+			expect "the diff" "$(kubectl diff -k app)" "-  replicas: 5"
+			scale 5
+			kubectl rollout status statefulset/app --timeout=6m
+			expect "the images" "$(pods {.spec.containers[0].image} | sort -u)" "^test.local/app:stateful-1$"`},
+		// The kubelet renews a token when a fifth of its lifetime remains, but not while its pod terminates.
+		{name: "the token outlasts a leave", pods: 5, commands: `
+			token=$(token_seconds app-4)
+			grace=$(kubectl get pod app-4 -o jsonpath={.spec.terminationGracePeriodSeconds})
+			((token / 5 > grace)) || { echo "a token of $token s can expire within $grace s"; exit 1; }`},
+		{name: "hand replicas over", pods: 5, commands: `
+			edit statefulset/statefulset.yaml "^  replicas: .*" ""
+			expect "the size without edit-last-applied" "$(size_after_apply)" "^1$"
+			hand_over() {
+				KUBE_EDITOR="sed -i /replicas:/d" kubectl apply edit-last-applied statefulset/app
+				apply
+			}
+			keeps_pods hand_over`},
+		{name: "an autoscaler scales in", pods: 4, commands: "kubectl scale statefulset/app --replicas=4"},
+		{name: "apply again", pods: 4, commands: "keeps_pods apply"},
+	},
+}
+
 var deployment = kind{
 	name:   "deployment",
-	deploy: "kubectl apply -k deployment",
+	deploy: "deploy deployment stateless-1",
 	steps: []step{
 		{name: "rolling update", pods: 3, commands: "roll_out deployment stateless-2"},
 		{name: "a build that cannot join", pods: 3, commands: `
 			stall deployment renamed-cluster "belongs to a cluster with the ClusterName"
-			roll_back deployment`},
-		{name: "scale out", pods: 5, commands: "kubectl scale deployment/app --replicas=5"},
-		{name: "scale in", pods: 3, commands: "kubectl scale deployment/app --replicas=3"},
+			roll_out deployment stateless-2`},
+		{name: "scale out", pods: 5, commands: "scale 5 deployment"},
+		{name: "scale in", pods: 3, commands: "scale 3 deployment"},
 		{name: "delete two pods", pods: 3, commands: "kubectl delete pod $(pods {.metadata.name} | tail -2)"},
 		{name: "lose one pod", pods: 3, isOutage: true, commands: "lose $(pods {.metadata.name} | tail -1)"},
 		{name: "delete all pods", pods: 3, isOutage: true, commands: "kubectl delete pod -l app=app"},
 		{name: "recover a lost quorum", pods: 3, isOutage: true, commands: `
 			lose $(pods {.metadata.name} | tail -2)
 			stop_all deployment
-			kubectl scale deployment/app --replicas=3`},
+			scale 3 deployment`},
 	},
 }
 
@@ -199,7 +231,7 @@ func (l *lab) runSteps(ctx context.Context, env *command.Env, k kind) error {
 		defer cancel()
 		env.Report.Check(k.name, "no lost writes", written.Verify(reading, client))
 	}
-	_, err := l.shell(ctx, "kubectl delete --cascade=foreground -k "+k.name+"; kubectl delete pvc --all")
+	_, err := l.shell(ctx, "kubectl delete --cascade=foreground -k app; kubectl delete pvc --all")
 	return err
 }
 

@@ -3,7 +3,7 @@ apiVersion: apps/v1
 kind: Deployment
 metadata: {name: app}
 spec:
-  replicas: 3
+  replicas: 3 # Scale here, because each "kubectl apply" would undo a "kubectl scale".
   # Start one new pod, and stop an old one only when the new one is ready. The defaults replace a quarter at a time.
   strategy: {rollingUpdate: {maxSurge: 1, maxUnavailable: 0}}
   template:
