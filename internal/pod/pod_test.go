@@ -281,7 +281,7 @@ func TestLeave_WaitsAsLongAsTheAPIAsks(t *testing.T) {
 	})
 }
 
-func TestScaleIn_AsksOnceMoreBeforeItGivesUp(t *testing.T) {
+func TestScaleIn_AsksAgainBeforeItGivesUp(t *testing.T) {
 	testSet(t, 4, func(t *testing.T, s *set) {
 		s.api.Throttle(3 * apiTimeout)
 		s.shrink(3)
