@@ -15,7 +15,7 @@ import (
 // pemPart matches a comment, a whole certificate, or else a trace of one. Package pem skips
 // whatever it cannot read, so only the traces reveal a certificate that a paste has damaged. U+2D2D is two dashes of
 // UTF-8 that were appended to a file in UTF-16.
-var pemPart = regexp.MustCompile(`(?m)(^[ \t\x{FEFF}]*#.*)` +
+var pemPart = regexp.MustCompile(`(?m)(^[ \t\x{FEFF}]*#[^\r\n]*)` +
 	`|^[ \t\x{FEFF}]*-----BEGIN CERTIFICATE-----[^-]*-----END CERTIFICATE-----` +
 	`|(?:BEGIN|END) [A-Z0-9 ]*(?:CERTIFICATE|PKCS7)|\x{2D2D}`)
 

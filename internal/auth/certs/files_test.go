@@ -66,19 +66,20 @@ func TestLoadCAPool_RefusesACertificateThatItCannotUse(t *testing.T) {
 		content string
 		line    int
 	}{
-		"cut off":                {a + b[:len(b)/2], second},
-		"cut off before another": {b[:len(b)/2] + "\n" + a, 1},
-		"a line is missing":      {a + strings.Replace(b, lines[2], "", 1), second},
-		"not base64":             {a + strings.Replace(b, lines[2], "!"+lines[2], 1), second},
-		"no first line":          {a + strings.Replace(b, lines[0], "\n", 1), last},
-		"first line disabled":    {a + "#" + b, last},
-		"first line marked":      {a + "OLD " + b, second},
-		"no line break between":  {strings.TrimSpace(a) + b, second - 1},
-		"long dashes":            {a + strings.ReplaceAll(b, "-----", "—–"), second},
-		"quoted as in a mail":    {a + "> " + strings.ReplaceAll(b, "\n", "\n> "), second},
-		"OpenSSL's trusted form": {a + strings.ReplaceAll(b, "CERTIFICATE", "TRUSTED CERTIFICATE"), second},
-		"PKCS #7":                {a + strings.ReplaceAll(b, "CERTIFICATE", "PKCS7"), second},
-		"UTF-8 after UTF-16":     {inUTF16(t, a) + b, second},
+		"cut off":                 {a + b[:len(b)/2], second},
+		"cut off before another":  {b[:len(b)/2] + "\n" + a, 1},
+		"a line is missing":       {a + strings.Replace(b, lines[2], "", 1), second},
+		"not base64":              {a + strings.Replace(b, lines[2], "!"+lines[2], 1), second},
+		"no first line":           {a + strings.Replace(b, lines[0], "\n", 1), last},
+		"first line disabled":     {a + "#" + b, last},
+		"first line marked":       {a + "OLD " + b, second},
+		"no line break between":   {strings.TrimSpace(a) + b, second - 1},
+		"long dashes":             {a + strings.ReplaceAll(b, "-----", "—–"), second},
+		"quoted as in a mail":     {a + "> " + strings.ReplaceAll(b, "\n", "\n> "), second},
+		"OpenSSL's trusted form":  {a + strings.ReplaceAll(b, "CERTIFICATE", "TRUSTED CERTIFICATE"), second},
+		"PKCS #7":                 {a + strings.ReplaceAll(b, "CERTIFICATE", "PKCS7"), second},
+		"only CR after a comment": {a + "# new\r" + strings.ReplaceAll(b, "\n", "\r"), second},
+		"UTF-8 after UTF-16":      {inUTF16(t, a) + b, second},
 	} {
 		_, err := loadPoolFrom(t, test.content)
 		if want := fmt.Sprintf("ca.pem, line %d:", test.line); !strings.Contains(fmt.Sprint(err), want) {

@@ -57,7 +57,7 @@ func Trim(text string) string {
 
 // List returns the trimmed items of a list. Commas or line breaks separate them, and none is empty.
 func List(text string) (items []string) {
-	for item := range strings.FieldsFuncSeq(text, func(r rune) bool { return r == ',' || r == '\n' }) {
+	for item := range strings.FieldsFuncSeq(text, func(r rune) bool { return r == ',' || r == '\n' || r == '\r' }) {
 		if item = Trim(item); item != "" {
 			items = append(items, item)
 		}

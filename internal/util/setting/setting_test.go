@@ -76,7 +76,8 @@ func TestReadFile_RefusesWhatIsNotText(t *testing.T) {
 func TestList_IgnoresSpaceAndEmptyItems(t *testing.T) {
 	t.Parallel()
 	for _, text := range []string{
-		"a,b c", "a,b c,", ",a,,b c", " a ,\tb c\r", "a\nb c\n", "a,\r\n  b c,\r\n", "\uFEFFa\r\n\uFEFFb c\u00A0",
+		"a,b c", "a,b c,", ",a,,b c", " a ,\tb c\r", "a\nb c\n", "a\rb c",
+		"a,\r\n  b c,\r\n", "\uFEFFa\r\n\uFEFFb c\u00A0",
 	} {
 		if got, want := List(text), []string{"a", "b c"}; !slices.Equal(got, want) {
 			t.Errorf("%q: got %q, want %q", text, got, want)
