@@ -143,6 +143,7 @@ func TestOptionsFromEnv_NamesEveryBadVariable(t *testing.T) {
 	for _, pair := range append(bad,
 		"NODE_ID=", "HTTP_ADDR=", "WITHDRAW=soon", "WEIGHT=-1", "GOSSIP_KEYS=s3cretAA", "GOSSIP_KEYS_FILE=s3cret",
 		"AUTH_TOKEN_FILE="+fileWith(t, "\n"), "AUTH_TOKEN_FILE="+fileWith(t, "s3cret"), "ROLES=[] []", "ROLES={}",
+		`ROLES=[{"name":"s3cret/Token="}]`,
 		`ROLES=[{"s3cret":"app"}]`, `ROLES=[{"name":"app","grants":[{"table":"kv","prefx":"a/"}]}]`,
 		"CLUSTER_SECRET_FILE=s3cret", "CLUSTER_SECRET_FILE="+fileWith(t, "s3cret"),
 		"HTTP_NAMES=*.example.com", "HTTP_NAMES=https://a.example", "HTTP_NAMES=a.example b.example",

@@ -46,8 +46,8 @@ var roleNamePattern = regexp.MustCompile(`^[a-z0-9]([a-z0-9-]{0,61}[a-z0-9])?$`)
 
 // ValidateRoleName returns an error unless an application may give a role this name.
 func ValidateRoleName(name string) error {
-	if !roleNamePattern.MatchString(name) {
-		return fmt.Errorf("the role name %q is invalid: use 1 to 63 characters from a-z, 0-9 and inner hyphens", name)
+	if !roleNamePattern.MatchString(name) { // The error omits the name, which may be a misplaced token.
+		return errors.New("the role name is invalid: use 1 to 63 characters from a-z, 0-9 and inner hyphens")
 	}
 	if name == "node" {
 		return errors.New(`the role name "node" is reserved: use another name`)
