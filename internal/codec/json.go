@@ -11,7 +11,6 @@ import (
 	"regexp"
 	"slices"
 	"strconv"
-	"strings"
 	"unicode/utf16"
 	"unicode/utf8"
 )
@@ -23,7 +22,8 @@ import (
 //   - given is what a client has sent.
 //   - shown is the JSON form of the resulting value, which the client would read.
 //
-// Everything in given must be in shown. shown may have more, because a client may omit fields.
+// Everything in given must be in shown. shown may have more, because a client may omit fields. It may also spell
+// a value in another way, such as a float with fewer digits.
 
 var errNotJSON = errors.New("the body is not a single JSON value")
 
@@ -220,8 +220,8 @@ func compareTrees(s *shape, given, shown any) error {
 			return nil
 		}
 	}
-	return fmt.Errorf(" would change from %.60s to %.60s: send a value that the type can hold",
-		must(json.Marshal(given)), must(json.Marshal(shown)))
+	return fmt.Errorf(" would change from %.60s to %.60s: %s",
+		must(json.Marshal(given)), must(json.Marshal(shown)), adviceFor(given))
 }
 
 func compareObjects(s *shape, given, shown map[string]any) error {
@@ -282,7 +282,7 @@ func isEmpty(tree any) bool {
 	case []any:
 		return len(tree) == 0
 	case json.Number:
-		return exactNumber(tree) == "0"
+		return parseDecimal(tree).exact == "0"
 	}
 	return slices.Contains([]any{nil, false, ""}, tree)
 }
@@ -294,12 +294,12 @@ var belowNanosecond = regexp.MustCompile(`[.,]\d{9}0*[1-9]`)
 func isRespelled(s *shape, given, shown any) bool {
 	givenText, givenIsText := given.(string)
 	_, shownIsText := shown.(string)
-	givenNumber, shownNumber := exactNumber(given), exactNumber(shown)
+	givenNumber, shownNumber := parseDecimal(given), parseDecimal(shown)
 	switch {
 	case given == nil || s.kind == reflect.String.String():
 		return false
-	case givenNumber != "" && shownNumber != "":
-		return givenNumber == shownNumber
+	case givenNumber.exact != "" && shownNumber.exact != "":
+		return isSameNumber(s, givenNumber, shownNumber)
 	case s.kind == timeType.String():
 		return !belowNanosecond.MatchString(givenText)
 	}
@@ -307,31 +307,11 @@ func isRespelled(s *shape, given, shown any) bool {
 	return s.kind == kindOpaque && (givenIsText || shownIsText)
 }
 
-var numberPattern = regexp.MustCompile(`^(-?)(\d+)(?:\.(\d+))?(?:[eE]([-+]?\d+))?$`)
-
-// exactNumber returns the same text for all spellings of a decimal number, with or without quotes.
-// It returns "0" for zero, and "" for a value that is not a number.
-func exactNumber(tree any) string {
-	text, _ := tree.(string)
-	if number, ok := tree.(json.Number); ok {
-		text = number.String()
-	}
-	parts := numberPattern.FindStringSubmatch(text)
-	if parts == nil {
-		return ""
-	}
-	sign, fraction := parts[1], parts[3]
-	digits := strings.TrimLeft(parts[2]+fraction, "0")
-	significant := strings.TrimRight(digits, "0")
-	if significant == "" {
-		return "0"
-	}
-	exponent, err := strconv.ParseInt(parts[4], 10, 32)
-	if errors.Is(err, strconv.ErrRange) {
-		return text
-	}
-	exponent += int64(len(digits) - len(significant) - len(fraction))
-	return sign + significant + "e" + strconv.FormatInt(exponent, 10)
+// isSameNumber reports whether shown has the digits of given, or is the float that given prints.
+func isSameNumber(s *shape, given, shown decimal) bool {
+	mayBeFloat32 := s.kind == reflect.Float32.String() || s.kind == kindOpaque
+	return shown.exact == given.exact || shown.exact == given.asFloat(64) ||
+		(mayBeFloat32 && shown.exact == given.asFloat(32))
 }
 
 // checkNumbersShown is checkShown for a protobuf message. Its JSON form allows several spellings of names and
@@ -339,13 +319,30 @@ func exactNumber(tree any) string {
 // somewhere. Zero is exempt, because a message omits it.
 func checkNumbersShown(given, shown []byte) (err error) {
 	counts := make(map[string]int)
-	visitTree(parseTree(shown), func(value any) { counts[exactNumber(value)]++ })
-	visitTree(parseTree(given), func(value any) {
-		number := exactNumber(value)
+	visitTree(parseTree(shown), func(value any) { counts[parseDecimal(value).exact]++ })
+	take := func(number string) bool {
+		if number == "" || counts[number] == 0 {
+			return false
+		}
 		counts[number]--
-		if err == nil && number != "" && number != "0" && counts[number] < 0 {
-			err = fmt.Errorf("the number %.60s would be rounded: send a value that the type can hold", value)
+		return true
+	}
+	visitTree(parseTree(given), func(value any) {
+		number := parseDecimal(value)
+		if err != nil || number.exact == "" || number.exact == "0" {
+			return
+		}
+		if !take(number.exact) && !take(number.asFloat(64)) && !take(number.asFloat(32)) {
+			err = fmt.Errorf("the number %.60s would be rounded: %s", value, adviceFor(value))
 		}
 	})
 	return err
+}
+
+// adviceFor returns the fix for a value of parseTree that would change.
+func adviceFor(given any) string {
+	if parseDecimal(given).isInteger {
+		return "send a value that the type can hold, such as an ID in a string, or a float with a decimal point"
+	}
+	return "send a value that the type can hold"
 }
