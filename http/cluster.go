@@ -9,6 +9,7 @@ import (
 
 	"github.com/skshohagmiah/clusterkit/http/httpjson"
 	"github.com/skshohagmiah/clusterkit/internal/topology"
+	"github.com/skshohagmiah/clusterkit/internal/transport/netutil"
 	"github.com/skshohagmiah/clusterkit/internal/transport/streams"
 )
 
@@ -55,7 +56,7 @@ func etagMatches(headers []string, tag string) bool {
 			if !opened || !closed {
 				break
 			}
-			if `"`+name+`"` == tag {
+			if netutil.OriginalETag(`"`+name+`"`) == tag {
 				return true
 			}
 			rest = after

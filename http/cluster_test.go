@@ -59,6 +59,7 @@ func TestETag_ChangesWithTopologyVersion(t *testing.T) {
 		{tag, 304}, {"W/" + tag, 304}, {`"x", ` + tag, 304}, {"*", 304}, {`"x"`, 200}, {"", 200},
 		{strings.Trim(tag, `"`), 200},
 		{`"CLUSTER8-4"`, 200},
+		{`"CLUSTER7-4-gzip"`, 304}, {`"CLUSTER7-3-gzip"`, 200}, {`"CLUSTER7-4-1"`, 200},
 	} {
 		for _, method := range []string{http.MethodGet, http.MethodHead} {
 			w := do(h, method, "/cluster", "", "If-None-Match", tc.header)

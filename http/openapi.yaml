@@ -526,8 +526,14 @@ paths:
     parameters:
       - {name: table, in: path, required: true, schema: {type: string}}
       - {name: key, in: query, schema: {type: string}, description: Selects one key}
-      - {name: If-Match, in: header, schema: {type: string}, description: "The ETag that the key must still have. With *, the key must exist"}
-      - {name: If-None-Match, in: header, schema: {type: string}, description: "With *, the key must not exist"}
+      - name: If-Match
+        in: header
+        schema: {type: string}
+        description: |
+          The ETag that the key must still have. With *, the key must exist. A tag that a compressing proxy has changed,
+          such as W/"7" or "7-gzip", counts as the original. A header that is empty, or has no tag that a key can have,
+          gets status 400.
+      - {name: If-None-Match, in: header, schema: {type: string}, description: "With *, the key must not exist. With its current ETag, a GET gets status 304"}
       - name: Idempotency-Key
         in: header
         schema: {type: string, minLength: 1, maxLength: 256}
@@ -560,6 +566,7 @@ paths:
         - {name: watch, in: query, schema: {const: true}}
       responses:
         "200": {description: "A value, an entry, a page of entries or a stream of events", content: {application/json: {}, text/event-stream: {}}}
+        "304": {description: The key still has the ETag in If-None-Match}
         default: {$ref: "#/components/responses/TableError"}
     put:
       security: [{token: []}]
@@ -567,6 +574,8 @@ paths:
       description: >
         It stores the body exactly, or fails. An omitted field gets its zero value. It never erases what a GET does not
         show, such as the fields of a newer program. Without ttl, the key keeps its own TTL setting.
+        A float may have more digits than it needs, as 19.989999999999998 has for 19.99. A number without a point or an
+        exponent may be an ID, so it is refused if a GET would show other digits.
       parameters:
         - {name: ttl, in: query, schema: {type: string}, description: "A duration such as 90s, or 0 for no expiry"}
       requestBody: {required: true, content: {application/json: {}}}

@@ -145,6 +145,50 @@ func TestServeHTTP_MatchesTheDocumentation(t *testing.T) {
 	})
 }
 
+func TestServeHTTP_TakesATagThatAProxyHasChanged(t *testing.T) {
+	runWebShop(t, func(t *testing.T, shop webShop) {
+		for _, form := range []string{`W/"%s"`, `"%s-gzip"`, `"%s-zstd"`, `W/"%s-br"`, `"other", W/"%s"`} {
+			readTag := func() string {
+				header := shop.expect(t, 200, "", "GET /orders/a", "")
+				if got := header.Get("Cache-Control"); got != "no-cache, no-transform" {
+					t.Errorf("got Cache-Control %q, with which Envoy would remove the tag", got)
+				}
+				return fmt.Sprintf(form, strings.Trim(header.Get("ETag"), `"`))
+			}
+			shop.expect(t, 204, "", "PUT /orders/a", `"first"`)
+			tag := readTag()
+			shop.expect(t, 304, "", "GET /orders/a", "", "If-None-Match: "+tag)
+			shop.expect(t, 200, "", "GET /orders/a", "", "If-Match: "+tag)
+			shop.expect(t, 412, "condition_failed", "PUT /orders/a", `"lost"`, "If-None-Match: "+tag)
+			shop.expect(t, 204, "", "PUT /orders/a", `"second"`, "If-Match: "+tag)
+			shop.expect(t, 412, "read it again", "PUT /orders/a", `"lost"`, "If-Match: "+tag)
+			shop.expect(t, 412, "read it again", "DELETE /orders/a", "", "If-Match: "+tag)
+			shop.expect(t, 200, `"second"`, "GET /orders/a", "", "If-None-Match: "+tag)
+			shop.expect(t, 204, "", "DELETE /orders/a", "", "If-Match: "+readTag())
+		}
+	})
+}
+
+func TestServeHTTP_NamesATagThatCanNeverMatch(t *testing.T) {
+	runWebShop(t, func(t *testing.T, shop webShop) {
+		shop.expect(t, 204, "", "PUT /orders/a", `"first"`)
+		for header, want := range map[string]string{
+			"If-Match: ":           "If-Match is empty",
+			"If-Match: undefined":  "If-Match is undefined",
+			"If-Match: 7":          "If-Match is 7",
+			`If-Match: "0"`:        `If-Match is \"0\"`,
+			`If-Match: "07"`:       `If-Match is \"07\"`,
+			`If-Match: W/"7-lzma"`: `If-Match is W/\"7-lzma\"`,
+			`If-None-Match: "*"`:   `If-None-Match is \"*\"`,
+		} {
+			shop.expect(t, 400, want, "PUT /orders/a", `"lost"`, header)
+			shop.expect(t, 400, want, "DELETE /orders/a", "", header)
+		}
+		shop.expect(t, 400, "If-Match is 7", "GET /orders/a", "", "If-Match: 7")
+		shop.expect(t, 200, `"first"`, "GET /orders/a", "", `If-None-Match: "of-a-cache"`)
+	})
+}
+
 func TestServeHTTP_RefusesBadRequestsWithoutEffect(t *testing.T) {
 	runWebShop(t, func(t *testing.T, shop webShop) {
 		shop.expect(t, 204, "", "PUT /orders/{a}", `"first"`, "Idempotency-Key: k")
@@ -154,7 +198,7 @@ func TestServeHTTP_RefusesBadRequestsWithoutEffect(t *testing.T) {
 		shop.expect(t, 404, "not_found", "GET /orders/missing", "")
 		shop.expect(t, 412, "condition_failed", "PUT /orders/missing", `""`, "If-Match: *")
 		shop.expect(t, 412, "condition_failed", "DELETE /orders/missing", "", "If-Match: *")
-		for _, header := range []string{`If-Match: "1"`, "If-Match: ", "If-Match: W/" + etag, "If-None-Match: *"} {
+		for _, header := range []string{`If-Match: "1"`, `If-Match: W/"1"`, "If-None-Match: *"} {
 			shop.expect(t, 412, "condition_failed", "PUT /orders/{a}", `""`, header)
 			shop.expect(t, 412, "condition_failed", "DELETE /orders/{a}", "", header)
 		}

@@ -61,7 +61,7 @@ func TestBackup_ReadsTheCustomDataOfTheLastReleaseAtOneMoment(t *testing.T) {
 				`{"keys":[{"key":"a","bytes":1,"version":%d},{"key":"b","bytes":1,"version":%[1]d}]}`, version.Load())
 			if r.URL.Query().Has("key") {
 				response = fmt.Sprint(version.Swap(2))
-				w.Header().Set("ETag", `"`+response+`"`)
+				w.Header().Set("ETag", `W/"`+response+`"`) // as behind a proxy that compresses
 			}
 			respondWith(http.StatusOK, "application/json", response)(w, r)
 		},

@@ -14,6 +14,7 @@ import (
 	"github.com/skshohagmiah/clusterkit/http/api"
 	"github.com/skshohagmiah/clusterkit/internal/adminclient"
 	"github.com/skshohagmiah/clusterkit/internal/topology"
+	"github.com/skshohagmiah/clusterkit/internal/transport/netutil"
 )
 
 // This file backs up and restores the settings and the custom data.
@@ -102,7 +103,7 @@ func getValueOnce(ctx context.Context, c *adminclient.Batch, key string, version
 		return nil, err
 	}
 	defer func() { _ = resp.Body.Close() }()
-	if tag := resp.Header.Get("ETag"); tag != "" && tag != fmt.Sprintf(`"%d"`, version) {
+	if tag := netutil.OriginalETag(resp.Header.Get("ETag")); tag != "" && tag != fmt.Sprintf(`"%d"`, version) {
 		return nil, &adminclient.Error{Code: "not_found", Message: "the node has another version of the key"}
 	}
 	return io.ReadAll(io.LimitReader(resp.Body, topology.MaxDataValue))

@@ -120,6 +120,10 @@ func (t *Table) serveGet(w http.ResponseWriter, r *http.Request, key string, que
 	if err := checkParameters(query, "entry"); err != nil {
 		return err
 	}
+	conditions := preconditionsOf(r)
+	if err := validateTags("If-Match", conditions.match); err != nil {
+		return err
+	}
 	var record protocol.Record
 	var value jsonValue
 	err := t.raw.Get(r.Context(), key, rawtable.ReadOptions{}, func(found protocol.Record) (err error) {
@@ -132,10 +136,11 @@ func (t *Table) serveGet(w http.ResponseWriter, r *http.Request, key string, que
 		return err
 	}
 	w.Header().Set("ETag", entityTag(record.Revision))
+	// Envoy would remove the ETag if it compressed the response.
+	w.Header().Set("Cache-Control", w.Header().Get("Cache-Control")+", no-transform")
 	if record.Remaining > 0 {
 		w.Header().Set("TTL", formatTTL(record.Remaining))
 	}
-	conditions := preconditionsOf(r)
 	if conditions.match != "" && !matchesTag(conditions.match, record.Revision) {
 		return fmt.Errorf("%w: the key does not match If-Match", tableerr.ErrConditionFailed)
 	}
@@ -204,6 +209,9 @@ func (t *Table) update(
 	change func(state *combiner.State, current jsonValue) error,
 ) error {
 	conditions := preconditionsOf(r)
+	if err := conditions.validate(); err != nil {
+		return err
+	}
 	_, err := t.raw.Update(r.Context(), key, options, func(state *combiner.State) error {
 		current, err := t.decode(key, state.Exists, state.Value)
 		if err := cmp.Or(err, conditions.check(state)); err != nil {
@@ -221,45 +229,6 @@ func finishWrite(w http.ResponseWriter, err error) error {
 	w.WriteHeader(http.StatusNoContent)
 	return nil
 }
-
-// preconditions holds the lists of entity tags in If-Match and If-None-Match (RFC 9110, section 13.1).
-type preconditions struct {
-	match, noneMatch string
-}
-
-func preconditionsOf(r *http.Request) preconditions {
-	p := preconditions{
-		match:     strings.Join(r.Header.Values("If-Match"), ","),
-		noneMatch: strings.ReplaceAll(strings.Join(r.Header.Values("If-None-Match"), ","), `W/"`, `"`),
-	}
-	if p.match == "" && len(r.Header.Values("If-Match")) > 0 {
-		p.match = `""` // An empty list matches nothing. It must not make the request unconditional.
-	}
-	return p
-}
-
-func (p preconditions) check(state *combiner.State) error {
-	if p.match != "" && (!state.Exists || !matchesTag(p.match, state.Revision)) {
-		return fmt.Errorf("%w: the key does not match If-Match: read it again", tableerr.ErrConditionFailed)
-	}
-	if state.Exists && matchesTag(p.noneMatch, state.Revision) {
-		return fmt.Errorf("%w: the key matches If-None-Match", tableerr.ErrConditionFailed)
-	}
-	return nil
-}
-
-// matchesTag reports whether a list of entity tags names an existing value. Its revision is 0 if it has none yet.
-func matchesTag(tags string, revision uint64) bool {
-	for tag := range strings.SplitSeq(tags, ",") {
-		tag = strings.TrimSpace(tag)
-		if tag == "*" || (revision != 0 && tag == entityTag(revision)) {
-			return true
-		}
-	}
-	return false
-}
-
-func entityTag(revision uint64) string { return `"` + strconv.FormatUint(revision, 10) + `"` }
 
 // formatTTL rounds up to milliseconds, so that a key with a TTL never appears to have none.
 func formatTTL(ttl time.Duration) string {
