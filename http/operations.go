@@ -3,6 +3,8 @@ package http
 import (
 	"bytes"
 	"encoding/json"
+	"encoding/json/jsontext"
+	jsonv2 "encoding/json/v2"
 	"errors"
 	"io"
 	"mime"
@@ -90,7 +92,7 @@ func readBody(w http.ResponseWriter, r *http.Request, maxBytes int64) ([]byte, e
 }
 
 // DecodeJSON decodes the request body. It rejects unknown fields, so that a misspelled field is not
-// treated as omitted. An empty body is equivalent to {}.
+// treated as omitted, and also repeated names and invalid UTF-8. An empty body is equivalent to {}.
 func DecodeJSON(w http.ResponseWriter, r *http.Request, into any, maxBytes int64) error {
 	body, err := readBody(w, r, maxBytes)
 	if err != nil {
@@ -103,19 +105,15 @@ func DecodeJSON(w http.ResponseWriter, r *http.Request, into any, maxBytes int64
 	if err != nil || mediaType != "application/json" {
 		return codeMediaType.errorf("unsupported content type: send Content-Type: application/json")
 	}
-	decoder := json.NewDecoder(bytes.NewReader(body))
-	decoder.DisallowUnknownFields()
 	var typeErr *json.UnmarshalTypeError
-	err = decoder.Decode(into)
+	err = jsonv2.Unmarshal(body, into, json.DefaultOptionsV1(), jsonv2.RejectUnknownMembers(true),
+		jsontext.AllowDuplicateNames(false), jsontext.AllowInvalidUTF8(false))
 	switch {
 	case errors.As(err, &typeErr) && typeErr.Field != "":
 		return codeInvalidParam.errorf("the field %s must be %s, but is a JSON %s",
 			typeErr.Field, describeJSONType(typeErr.Type), typeErr.Value)
 	case err != nil:
 		return codeBadRequest.errorf("invalid JSON body: %v", err)
-	}
-	if _, err := decoder.Token(); !errors.Is(err, io.EOF) {
-		return codeBadRequest.errorf("unexpected data after the JSON object")
 	}
 	return nil
 }
