@@ -53,7 +53,8 @@ func TestTableImport_ReportsWhatItLeaves(t *testing.T) {
 	t.Parallel()
 	n := startTableNode(t)
 	n.importText(exitOK, "Imported 2 keys", "users",
-		"\ufeff"+`{"key":"a","value":{"name":"Ann"}}`+"\r\n \r\n"+`{"key_base64":"/w==","value_base64":"e30="}`)
+		"\ufeff"+`{"key":"a","value":{"name":"Ann"}}`+"\r\n \r\n\ufeff\ufeff"+ // as after cat, with an empty file
+			`{"key_base64":"/w==","value_base64":"e30="}`)
 	changed := `{"key":"a","value":{"visits":0, "name":"Ann"}}` + "\n" + `{"key_base64":"/w==","value":{"visits":1}}`
 	n.importText(exitIncomplete, `line 2: left key "\xff"`, "users", changed)
 	n.importText(exitIncomplete, `"imported":0,"present":1,"left":1`, "users -o json", changed)

@@ -1,6 +1,7 @@
 package main
 
 import (
+	"bytes"
 	"context"
 	"encoding/json"
 	"errors"
@@ -15,6 +16,7 @@ import (
 	"unicode/utf8"
 
 	"github.com/skshohagmiah/clusterkit/internal/adminclient"
+	"github.com/skshohagmiah/clusterkit/internal/util/setting"
 )
 
 const (
@@ -155,13 +157,20 @@ func missingKeyError(key string) error {
 	return fmt.Errorf("the key %q does not exist: nothing was changed", key)
 }
 
-// encodeValue returns the JSON form of the user's input.
-func encodeValue(input []byte, kind valueType) ([]byte, error) {
+// encodeValue returns the JSON form of the user's input. JSON is text, which may have a byte order mark or be in
+// UTF-16. For a table of strings or bytes, the input is the value, and stays exactly as it is.
+func encodeValue(input []byte, kind valueType) (_ []byte, err error) {
+	if kind == typeJSON {
+		if input, err = io.ReadAll(setting.Decode(bytes.NewReader(input))); err != nil {
+			return nil, err
+		}
+	}
 	switch {
 	case kind == typeBytes:
 		return json.Marshal(input)
 	case !utf8.Valid(input): // JSON would replace the invalid bytes.
-		return nil, errors.New("the value is not UTF-8: only a table of []byte accepts binary data from this command")
+		return nil, errors.New("the value is not UTF-8: convert UTF-16 or Latin-1 text, for example with iconv. " +
+			"Only a table of []byte accepts binary data from this command")
 	case kind == typeString:
 		return json.Marshal(string(input))
 	}

@@ -23,12 +23,10 @@ import (
 	"regexp"
 	"time"
 
-	"golang.org/x/text/encoding/unicode"
-	"golang.org/x/text/transform"
-
 	"github.com/skshohagmiah/clusterkit/http/api"
 	"github.com/skshohagmiah/clusterkit/internal/storebackup"
 	"github.com/skshohagmiah/clusterkit/internal/topology"
+	"github.com/skshohagmiah/clusterkit/internal/util/setting"
 	"github.com/skshohagmiah/clusterkit/internal/version"
 )
 
@@ -136,7 +134,7 @@ func readHeader(file io.Reader) (header Header, lines *recordScanner, err error)
 	text := bufio.NewReader(file)
 	mark, _ := text.Peek(2) // The scanner meets an error again.
 	lines = &recordScanner{
-		lines:   bufio.NewScanner(transform.NewReader(text, unicode.BOMOverride(transform.Nop))),
+		lines:   bufio.NewScanner(setting.Decode(text)),
 		isUTF16: string(mark) == "\xff\xfe" || string(mark) == "\xfe\xff",
 	}
 	lines.lines.Buffer(nil, maxLineBytes)
@@ -165,6 +163,7 @@ var (
 	headerStart = []byte(`{"format":`)
 
 	errNoRecord       = errors.New("it does not begin with a line of JSON")
+	errZeroByte       = errors.New("it is binary, or UTF-16 without a byte order mark, which iconv can convert")
 	errTextBeforeGzip = errors.New("its compressed data follows lines of text, which you can remove with tail -n +N")
 )
 
@@ -237,6 +236,9 @@ func (r gzipUntilText) Read(b []byte) (int, error) {
 }
 
 func parseHeader(data []byte) (Header, error) {
+	if bytes.IndexByte(data, 0) >= 0 {
+		return Header{}, notBackup(errZeroByte)
+	}
 	var versioned struct {
 		Format int `json:"format"`
 	}

@@ -146,6 +146,13 @@ func TestRead_NamesTheTextBeforeACompressedBackup(t *testing.T) {
 	}
 }
 
+func TestRead_NamesUTF16WithoutAByteOrderMark(t *testing.T) {
+	_, _, err := decodeBackup(t, strings.Join(strings.Split(encodeBackup(t, sampleChunks), ""), "\x00"))
+	if !errors.Is(err, ErrDamaged) || !strings.Contains(err.Error(), "UTF-16") {
+		t.Errorf("got %v, want ErrDamaged with the encoding", err)
+	}
+}
+
 func TestRead_RefusesALongTextAtItsStart(t *testing.T) {
 	text := strings.NewReader(strings.Repeat("a line of a log\n", 100*maxSkippedLines))
 	_, _, err := Read(text, nil)

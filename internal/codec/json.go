@@ -27,6 +27,8 @@ import (
 
 var errNotJSON = errors.New("the body is not a single JSON value")
 
+var errEncoding = errors.New("the body has a byte order mark or is not UTF-8: send UTF-8 without that mark")
+
 var errNotUnicode = errors.New("a string is not valid Unicode: use UTF-8 and complete surrogate pairs")
 
 // UnmarshalStrict is json.Unmarshal for a request that consists of structs and slices. It refuses invalid Unicode,
@@ -76,10 +78,13 @@ func checkFields(decoder *json.Decoder, s *shape) error {
 // unmarshalKnown is like json.Unmarshal, but refuses unknown fields.
 func unmarshalKnown(body []byte, v any) error {
 	err := jsonv2.Unmarshal(body, v, onlyKnownFields)
-	if err != nil && !json.Valid(body) {
-		return errNotJSON
+	switch {
+	case err == nil || json.Valid(body):
+		return err
+	case !utf8.Valid(body) || bytes.HasPrefix(body, []byte("\ufeff")):
+		return errEncoding
 	}
-	return err
+	return errNotJSON
 }
 
 // onlyKnownFields are the options of a json.Decoder with DisallowUnknownFields, which would copy its input.

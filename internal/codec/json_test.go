@@ -3,6 +3,7 @@ package codec
 import (
 	"encoding/json"
 	"errors"
+	"fmt"
 	"math/big"
 	"net/netip"
 	"strings"
@@ -86,6 +87,14 @@ func TestFromJSON_StoresExactlyOrRefuses(t *testing.T) {
 	checkBodies[*wrapperspb.FloatValue](t, nil, `0.1|"0.1"|"NaN"`, `16777217|"16777217"|1e-60`)
 	checkBodies[*wrapperspb.Int64Value](t, nil, `1234567890123456789|"1e2"`, `1.5`)
 	checkBodies[*typepb.Field](t, nil, `{"kind":3,"type_url":"a","number":0}|{"kind":"TYPE_BOOL"}|{"kind":99}`, `null`)
+}
+
+func TestFromJSON_NamesTheEncodingOfABody(t *testing.T) {
+	for _, body := range []string{"\ufeff1", "\xff\xfe1\x00"} {
+		if _, err := mustFor[int](t, nil).FromJSON([]byte(body), nil); !strings.Contains(fmt.Sprint(err), "UTF-8") {
+			t.Errorf("%q: got %v, want an error that names the encoding", body, err)
+		}
+	}
 }
 
 func TestToJSON_ShowsNoBytesAsAnEmptyString(t *testing.T) {

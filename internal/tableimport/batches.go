@@ -9,9 +9,7 @@ import (
 	"sync"
 	"time"
 
-	"golang.org/x/text/encoding/unicode"
-	"golang.org/x/text/transform"
-
+	"github.com/skshohagmiah/clusterkit/internal/util/setting"
 	"github.com/skshohagmiah/clusterkit/replica/tableapi"
 )
 
@@ -22,7 +20,7 @@ const (
 	batchBytes = 7 << 20
 	// maxBatchDelay is how long a line waits for the rest of its batch, if the input is slow.
 	maxBatchDelay = 200 * time.Millisecond
-	// chunkBytes is the most that a transform.Reader returns in one call.
+	// chunkBytes is the most that the reader of setting.Decode returns in one call.
 	chunkBytes = 4 << 10
 	// readBytes is the size of the reads from the input.
 	readBytes = 256 << 10
@@ -47,7 +45,7 @@ type batcher struct {
 // a pipe cannot be interrupted.
 func newBatcher(ctx context.Context, input io.Reader) *batcher {
 	b := &batcher{chunks: make(chan []byte, batchBytes/chunkBytes)}
-	text := transform.NewReader(bufio.NewReaderSize(input, readBytes), unicode.BOMOverride(transform.Nop))
+	text := setting.Decode(bufio.NewReaderSize(input, readBytes))
 	new(sync.WaitGroup).Go(func() { b.read(ctx, text) })
 	return b
 }

@@ -58,6 +58,8 @@ func TestRead_RefusesTheWholeInput(t *testing.T) {
 		{edit(`"undo"`, `"other"`), `line 3: the field "undo" is missing`},
 		{edit(`"undo":"A`, `"undo":"B`), "format version"},
 		{edit(`"sku-1"`, `"sku-2"`), "line 3: the line was edited"},
+		{edit(`"sku-1"`, "\"sk\xfc-1\""), "saved in another encoding"},
+		{good + strings.Join(strings.Split(good, ""), "\x00"), "UTF-16 without a byte order mark"},
 		{edit(`"stock"`, `"stock2"`), "was edited"},
 		{edit(`"Count":7`, `"Count":8`), "was edited"},
 		{edit(`{"Count":0}`, `null`), "was edited"},
@@ -77,9 +79,10 @@ func TestRead_TakesAFileAsPeopleSaveIt(t *testing.T) {
 	want, err := readUndos(t, clean)
 	mustSucceed(t, err)
 	windows := strings.ReplaceAll(clean, "\n", "\r\n") + "\r\n\r\n"
-	texts := []string{windows, "\ufeff" + windows, strings.TrimSpace(clean), "\n" + clean + " \n"}
+	joined := strings.ReplaceAll(windows, "\n", "\n\ufeff\ufeff") // Every second file is empty.
+	texts := []string{windows, "\ufeff" + windows, joined, strings.TrimSpace(clean), "\n" + clean + " \n"}
 	for _, order := range []unicode.Endianness{unicode.LittleEndian, unicode.BigEndian} {
-		text, err := unicode.UTF16(order, unicode.UseBOM).NewEncoder().String(windows)
+		text, err := unicode.UTF16(order, unicode.UseBOM).NewEncoder().String(joined)
 		mustSucceed(t, err)
 		texts = append(texts, text)
 	}
@@ -87,6 +90,15 @@ func TestRead_TakesAFileAsPeopleSaveIt(t *testing.T) {
 		if got, err := readUndos(t, text); err != nil || !reflect.DeepEqual(got, want) {
 			t.Errorf("%q: got %v and %v", text, got, err)
 		}
+	}
+}
+
+// jq prints the escape of a byte order mark as the character. It may begin any read of a line that exceeds the buffer.
+func TestRead_KeepsAByteOrderMarkInAValue(t *testing.T) {
+	t.Parallel()
+	text := strings.ReplaceAll(format(update(t, nil, "", strings.Repeat("\ufeff", bufferBytes))), `\ufeff`, "\ufeff")
+	if got, err := readUndos(t, text); err != nil || len(got) != 1 {
+		t.Errorf("got %d changes and %v, want one", len(got), err)
 	}
 }
 

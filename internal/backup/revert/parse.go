@@ -8,8 +8,7 @@ import (
 	"fmt"
 	"io"
 
-	"golang.org/x/text/encoding/unicode"
-	"golang.org/x/text/transform"
+	"github.com/skshohagmiah/clusterkit/internal/util/setting"
 )
 
 // bufferBytes is the size of the reads and writes of files and pipes.
@@ -21,9 +20,12 @@ const maxLineBytes = 32 << 20
 var errLongLine = fmt.Errorf(`this is not a line of "clusterkit table changes", because it has more than %d MiB: `+
 	"check the name of the file, and pass -c to jq", maxLineBytes>>20)
 
+var errZeroByte = errors.New(`this is not a line of "clusterkit table changes", because the input is binary, ` +
+	"or UTF-16 without a byte order mark: save it as UTF-8")
+
 // parser decodes lines. It also takes a change that jq has spread over several.
 type parser struct {
-	source  io.Reader
+	source  *lineReader
 	decoder *json.Decoder
 	// sourceErr is the last error of source, other than io.EOF.
 	sourceErr error
@@ -36,8 +38,8 @@ type parser struct {
 
 // newParser returns a parser for UTF-8, or for UTF-16 with a byte order mark.
 func newParser(source io.Reader) *parser {
-	buffered := bufio.NewReaderSize(source, bufferBytes)
-	p := &parser{source: transform.NewReader(buffered, unicode.BOMOverride(transform.Nop)), lineNumber: 1}
+	text := setting.Decode(bufio.NewReaderSize(source, bufferBytes))
+	p := &parser{source: &lineReader{text: bufio.NewReader(text)}, lineNumber: 1}
 	p.decoder = json.NewDecoder(p)
 	return p
 }
@@ -70,6 +72,8 @@ func (p *parser) next() (l line, _ error) {
 		return l, p.locate(errLongLine)
 	case errors.Is(err, io.ErrUnexpectedEOF):
 		return l, p.locate(errors.New("the input is cut off: list the changes again"))
+	case bytes.IndexByte(p.pending, 0) >= 0:
+		return l, p.locate(errZeroByte)
 	}
 	return l, p.locate(fmt.Errorf(`this is not a line of "clusterkit table changes" (%.200w): `+
 		"keep whole lines, as grep -h and jq 'select(...)' do", err))
@@ -79,4 +83,28 @@ func (p *parser) next() (l line, _ error) {
 func (p *parser) locate(err error) error {
 	space := p.pending[:len(p.pending)-len(bytes.TrimLeft(p.pending, " \t\r\n"))]
 	return fmt.Errorf("line %d: %w", p.lineNumber+bytes.Count(space, []byte("\n")), err)
+}
+
+// lineReader drops the byte order marks at the start of a line, which remain where cat has joined files.
+type lineReader struct {
+	text *bufio.Reader
+	// rest is the unread part of the last piece of a line, and err has followed that piece.
+	rest []byte
+	err  error
+}
+
+// Read implements io.Reader.
+func (r *lineReader) Read(buffer []byte) (int, error) {
+	if len(r.rest) == 0 {
+		isInLine := errors.Is(r.err, bufio.ErrBufferFull)
+		if r.err != nil && !isInLine {
+			return 0, r.err
+		}
+		if r.rest, r.err = r.text.ReadSlice('\n'); !isInLine {
+			r.rest = bytes.TrimLeft(r.rest, "\ufeff")
+		}
+	}
+	n := copy(buffer, r.rest)
+	r.rest = r.rest[n:]
+	return n, nil
 }

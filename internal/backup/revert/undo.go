@@ -96,8 +96,9 @@ func unseal(l *line) (u undo, _ *Trail, _ error) {
 	}
 	u, trail, err := decodeUndo(l)
 	if err != nil || !bytes.Equal(sum, checksum(sealed, l)) {
-		return u, nil, errors.New("the line was edited or damaged, and a revert can only write the original " +
-			`old value: list the change again, or write another value with "clusterkit table put"`)
+		return u, nil, errors.New("the line was edited, damaged or saved in another encoding than UTF-8, and a " +
+			"revert can only write the original old value: list the change again, or write another value with " +
+			`"clusterkit table put"`)
 	}
 	return u, trail, nil
 }

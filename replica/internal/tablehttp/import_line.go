@@ -31,9 +31,9 @@ type importLine struct {
 
 const exampleLine = `{"key":"a","value":"b","ttl":"90s"}`
 
-// trimLine removes white space, and the byte order mark that remains where two files were joined.
+// trimLine removes white space, and the byte order marks that remain where files were joined.
 func trimLine(text []byte) []byte {
-	return bytes.TrimSpace(bytes.TrimPrefix(text, []byte("\ufeff")))
+	return bytes.TrimSpace(bytes.TrimLeft(text, "\ufeff"))
 }
 
 // lineParser parses one line after another. Its results share the memory of their lines. The zero value is ready.
