@@ -65,9 +65,13 @@ func Example() {
 	}
 	primary := ck.GetPrimary(partition)    // accepts the key's writes
 	followers := ck.GetReplicas(partition) // must receive them too
-	mine := ck.IsPrimary(partition)
-	fmt.Println(partition.ID, "has the primary", primary.ID, "and", len(followers), "followers; mine:", mine)
-	// Output: partition-3 has the primary node-1 and 0 followers; mine: true
+	nodes := ck.GetNodes(partition)        // both
+	me, isPrimary, isFollower := ck.GetMyNodeID(), ck.IsPrimary(partition), ck.IsReplica(partition)
+	fmt.Println(partition.ID, "has the primary", primary.ID, "and", len(followers), "followers, in all", len(nodes))
+	fmt.Println(me, "is the primary:", isPrimary, "and a follower:", isFollower)
+	// Output:
+	// partition-3 has the primary node-1 and 0 followers, in all 1
+	// node-1 is the primary: true and a follower: false
 }
 
 func ExampleClusterKit_WaitReady() {

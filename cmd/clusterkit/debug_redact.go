@@ -42,7 +42,7 @@ var (
 		undeclared job_failing hook_failing hook_slow job_waiting forwards_failing replication_failing writes_failed
 		machine_stopped machine_blocked machine_save_failing machine_copy_failing machine_differs machine_undeclared
 		machine_set_aside node_retired lagging only_forwards few_voters lease_growing placement slow storage_full
-		leave_blocked untested_pebble topology_differs`)
+		leave_blocked untested_pebble topology_differs loopback_server`)
 
 	// publicLabels are the labels of metrics that have only such texts.
 	publicLabels = wordSet(`

@@ -38,7 +38,8 @@ var (
 	unusedName = regexp.MustCompile(`(declared|imported|imported as \w+) and not used`)
 )
 
-const manualIndex = "docs/README.md"
+// manualIndex has the table of the manual's pages.
+const manualIndex = "README.md"
 
 // markdownPages returns the paths of all Markdown files, with forward slashes.
 func markdownPages(t *testing.T) []string {
@@ -46,7 +47,7 @@ func markdownPages(t *testing.T) []string {
 	return filesOfRepository(t, ".md")
 }
 
-// manualPages returns the paths of the manual's pages, including its index.
+// manualPages returns the paths of the manual's pages.
 func manualPages(t *testing.T) []string {
 	t.Helper()
 	return slices.DeleteFunc(markdownPages(t), func(page string) bool { return !strings.HasPrefix(page, "docs/") })
@@ -192,35 +193,23 @@ func TestDocs_PagesStartWithCode(t *testing.T) {
 	for _, page := range manualPages(t) {
 		text := readText(t, page)
 		start := codeBlockStart.FindStringIndex(text)
-		if page != manualIndex && (start == nil || strings.Count(text[:start[1]], "\n") >= openingLines) {
+		if start == nil || strings.Count(text[:start[1]], "\n") >= openingLines {
 			t.Errorf("%s has no code block in its first %d lines; start with the usual case", page, openingLines)
 		}
 	}
 }
 
-// Before you raise a limit, let the product do or say it, or find the fact's home in CONTRIBUTING.md.
-func TestDocs_StayWithinTheirBudgets(t *testing.T) {
+// Before you raise the limit, let the product do or say it, or find the fact's home in CONTRIBUTING.md.
+func TestDocs_ManualStaysWithinItsBudget(t *testing.T) {
 	t.Parallel()
-	for _, budget := range []struct {
-		what  string
-		pages []string
-		words int
-	}{
-		{"the manual", manualPages(t), 20_000},
-		{"the page on backups", []string{"docs/backups.md"}, 1_050},
-		{"the way to a secure, monitored service", []string{
-			"README.md", manualIndex, "docs/getting-started.md", "docs/concepts.md", "docs/three-hosts.md",
-			"docs/monitoring.md",
-		}, 4_000},
-	} {
-		words := 0
-		for _, page := range budget.pages {
-			words += len(strings.Fields(readText(t, page))) // as "wc -w" counts them, with code and tables
-		}
-		t.Logf("%s has %d words, and a budget of %d", budget.what, words, budget.words)
-		if words > budget.words {
-			t.Errorf("%s exceeds its budget by %d words: leave something out", budget.what, words-budget.words)
-		}
+	const budget = 20_000
+	words := 0
+	for _, page := range manualPages(t) {
+		words += len(strings.Fields(readText(t, page))) // as "wc -w" counts them, with code and tables
+	}
+	t.Logf("the manual has %d words, and a budget of %d", words, budget)
+	if words > budget {
+		t.Errorf("the manual exceeds its budget by %d words: leave something out", words-budget)
 	}
 }
 

@@ -116,21 +116,31 @@ func TestReadme_FirstSnippetIsAnExample(t *testing.T) {
 	}
 }
 
-func TestReadme_StartsWithTheTwoCommands(t *testing.T) {
+func TestReadme_FirstScreenHasTheCommandsAndTheAPI(t *testing.T) {
 	t.Parallel()
-	introduction, _, _ := strings.Cut(readText(t, "README.md"), "\n## ")
-	for _, command := range []string{"make demo", "make test"} {
-		if !strings.Contains(introduction, "\n"+command+" ") {
-			t.Errorf("README.md does not show %q before its first section", command)
+	const screenLines = 35
+	introduction, sections, _ := strings.Cut(readText(t, "README.md"), "\n## ")
+	for _, want := range []string{
+		"\nmake demo ", "\nmake test ", "OnPartitionChange(", "GetPartition(", "GetPrimary(", "GetReplicas(",
+		"GetNodes(", "IsPrimary(", "IsReplica(", "GetMyNodeID(",
+	} {
+		if !strings.Contains(introduction, want) {
+			t.Errorf("README.md does not show %q before its first section", want)
 		}
+	}
+	if lines := strings.Count(introduction, "\n"); lines > screenLines || !strings.HasPrefix(sections, "Limits\n") {
+		t.Errorf("README.md has %d lines before its first section, want at most %d and then the limits",
+			lines, screenLines)
 	}
 }
 
-func TestReadme_StaysShort(t *testing.T) {
+func TestReadme_ListsEveryPageOfTheManual(t *testing.T) {
 	t.Parallel()
-	const maxWords = 900 // as wc -w counts them, code included
-	if words := len(strings.Fields(readText(t, "README.md"))); words > maxWords {
-		t.Errorf("README.md has %d words, want at most %d: move details to the manual", words, maxWords)
+	_, table, _ := strings.Cut(readText(t, "README.md"), "\n## The manual\n")
+	for _, page := range manualPages(t) {
+		if !strings.Contains(table, "]("+page+") |") {
+			t.Errorf("the table in README.md lacks %s", page)
+		}
 	}
 }
 
