@@ -83,7 +83,8 @@ type sharedLoad struct {
 //
 // Entries stay valid through a lapsed lease or an aborted move, because no Invalidate succeeds while there is no owner.
 //
-// The shard does not use otter's loading, which knows no terms; see findings/otter-*.sh for further reasons.
+// The shard does not use otter's loading, which knows no terms; see scripts/dependencies/otter-*.sh for further
+// reasons.
 type shard struct {
 	entries       *otter.Cache[entryID, entry]
 	maxEntryBytes int64

@@ -44,8 +44,8 @@ func (s *Store) intercept(ctx context.Context, rpc raft.RPC) *raft.RPCResponse {
 // It also lowers the commit index to the end of the request, which a leader of the last release does not. Raft would
 // otherwise commit that entry 101.
 //
-// Upstream: appendEntries in raft.go; findings/raft-entry-after-snapshot.sh shows the rejection. Remove this when it
-// compares a request with the snapshot.
+// Upstream: appendEntries in raft.go; scripts/dependencies/raft-entry-after-snapshot.sh shows the rejection. Remove
+// this when it compares a request with the snapshot.
 func trimToSnapshot(req *raft.AppendEntriesRequest, snapshot disk.Position) {
 	req.LeaderCommitIndex = min(req.LeaderCommitIndex, req.PrevLogEntry+uint64(len(req.Entries)))
 	previous, entries := disk.Position{Index: req.PrevLogEntry, Term: req.PrevLogTerm}, req.Entries
@@ -62,8 +62,8 @@ func trimToSnapshot(req *raft.AppendEntriesRequest, snapshot disk.Position) {
 // the entries that follow. A voter that is demoted while it lags far behind can get the same snapshot twice, from Raft
 // and from the feed.
 //
-// Upstream: installSnapshot in raft.go; findings/raft-late-snapshot-rolls-back.sh shows the effect. Remove this when it
-// compares the snapshot with the log.
+// Upstream: installSnapshot in raft.go; scripts/dependencies/raft-late-snapshot-rolls-back.sh shows the effect. Remove
+// this when it compares the snapshot with the log.
 func (s *Store) skipNeedlessSnapshot(req *raft.InstallSnapshotRequest) *raft.RPCResponse {
 	end := disk.Position{Index: req.LastLogIndex, Term: req.LastLogTerm}
 	// The log comes first, because a compaction may move the entry from there to a snapshot.

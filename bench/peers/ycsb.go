@@ -15,8 +15,8 @@ type ycsbMix struct {
 	read, update, insert, scan, readModifyWrite float64
 }
 
-// The files in go-ycsb's directory workloads differ from these definitions; see findings/ycsb-workload-files.sh.
-// D and E insert records, so they should run last.
+// The files in go-ycsb's directory workloads differ from these definitions; see
+// scripts/dependencies/ycsb-workload-files.sh. D and E insert records, so they should run last.
 var ycsbMixes = []ycsbMix{
 	{name: "ycsb-a", distribution: "zipfian", read: 0.5, update: 0.5},
 	{name: "ycsb-b", distribution: "zipfian", read: 0.95, update: 0.05},

@@ -114,7 +114,8 @@ func (s *ycsbStore) operation(mix ycsbMix, workers int) (workload.Func, error) {
 		prop.MaxScanLength:             100,
 	}
 	if mix.distribution == "zipfian" {
-		// This distribution of go-ycsb v1.0.3 has one key too many; see findings/ycsb-reads-unloaded-key.sh.
+		// This distribution of go-ycsb v1.0.3 has one key too many; see
+		// scripts/dependencies/ycsb-reads-unloaded-key.sh.
 		settings[prop.InsertCount] = s.records.Load() - 1
 	}
 	core, err := newCoreWorkload(settings)

@@ -53,7 +53,7 @@ func decodeList(ctx *kong.DecodeContext, target reflect.Value) error {
 }
 
 // decodeExactString replaces kong's mapper for strings, which changes the bytes that are not UTF-8. A command
-// would then write or delete another key. See findings/kong-replaces-invalid-utf8.sh.
+// would then write or delete another key. See scripts/dependencies/kong-replaces-invalid-utf8.sh.
 func decodeExactString(ctx *kong.DecodeContext, target reflect.Value) error {
 	token, err := ctx.Scan.PopValue("string")
 	if err != nil {

@@ -74,7 +74,7 @@ func isPendingDemotion(id raft.ServerID, e *raft.Log, args *raft.AppendEntriesRe
 // no write until it has that entry, and the primaries would soon have it suspended as slow.
 //
 // Upstream: https://github.com/hashicorp/raft/pull/494 limits the backoff only for heartbeats;
-// findings/raft-follower-returns.sh shows the delay. Remove this when a successful heartbeat ends the
+// scripts/dependencies/raft-follower-returns.sh shows the delay. Remove this when a successful heartbeat ends the
 // backoff.
 type Retrying struct {
 	*Transport

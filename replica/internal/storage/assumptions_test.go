@@ -422,7 +422,7 @@ func (s *rotStore) checkExcise(span kv.Span) map[string][]int64 {
 }
 
 // If this broke, a bad block elsewhere could make it drop keys outside the range; see
-// findings/pebble-excise-read-error.sh.
+// scripts/dependencies/pebble-excise-read-error.sh.
 func TestPebbleAssumption_ExciseReadsOnlyCheckedBlocks(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		a := assumption{t, "an excise reads only the blocks that the store has checked before it"}

@@ -59,7 +59,7 @@ func (db *DB) SpanBytes(span kv.Span) (int64, error) {
 		return 0, err
 	}
 	defer db.calls.Done()
-	// EstimateDiskUsage of pebble v2.1.7 has a data race; see findings/pebble-disk-usage-races.sh.
+	// EstimateDiskUsage of pebble v2.1.7 has a data race; see scripts/dependencies/pebble-disk-usage-races.sh.
 	inSpan := pebble.WithKeyRangeFilter(span.Start, span.End)
 	levels, err := db.pebble.SSTables(inSpan, pebble.WithApproximateSpanBytes())
 	if err != nil {

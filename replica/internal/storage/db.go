@@ -322,9 +322,9 @@ func (db *DB) fail(cause error) error {
 // pebbleJobFailed receives the errors of pebble's flushes, of its compactions, and of the job that collects statistics.
 //
 // That job reads every sstable after Open, and retries immediately until it has succeeded. It would keep a core busy
-// for as long as one sstable is damaged (findings/pebble-stats-job-has-no-backoff.sh), so it has to wait here.
-// A compaction must not wait, because it holds pebble's mutex. The healer recognizes its error, and a flush reads no
-// sstable.
+// for as long as one sstable is damaged (scripts/dependencies/pebble-stats-job-has-no-backoff.sh), so it has to wait
+// here. A compaction must not wait, because it holds pebble's mutex. The healer recognizes its error, and a flush reads
+// no sstable.
 func (db *DB) pebbleJobFailed(err error) {
 	db.backgroundError(err)
 	if sstables.DamagedPath(err) != "" && !db.healer.TakeCompactionError(err) {

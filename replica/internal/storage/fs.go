@@ -150,7 +150,7 @@ func (fs guardFS) Create(name string, category vfs.DiskWriteCategory) (vfs.File,
 	}
 	if strings.HasPrefix(fs.PathBase(name), manifestMarkerPrefix) {
 		// After a power failure, the marker must not name a manifest whose directory entry was lost
-		// (findings/pebble-marker-before-manifest.sh).
+		// (scripts/dependencies/pebble-marker-before-manifest.sh).
 		db.writeMetadata(db.sstables.Sync)
 	}
 	if !strings.HasSuffix(name, sstables.Suffix) {

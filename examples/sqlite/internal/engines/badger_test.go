@@ -20,7 +20,8 @@ const indexKey, accountPrefix = "index", "account/"
 type badgerLedger struct{ db *badger.DB }
 
 // openBadger turns on SyncWrites, because DB.Sync skips a memtable that has just become full; see
-// findings/badger-sync-skips-full-memtable.sh. The sizes are small because a node has one database per partition.
+// scripts/dependencies/badger-sync-skips-full-memtable.sh. The sizes are small because a node has one database per
+// partition.
 func openBadger(dir string) (*badgerLedger, error) {
 	db, err := badger.Open(badger.DefaultOptions(dir).WithSyncWrites(true).WithLogger(nil).
 		WithMemTableSize(256 << 10).WithValueThreshold(1 << 10).WithValueLogFileSize(1 << 20).
@@ -74,8 +75,9 @@ func changeAccount(account *ledger.Account, c statemachine.Command[ledger.Change
 }
 
 // Snapshot copies all keys in one read transaction into a new database. It avoids DB.Backup, which reads in several
-// transactions, so its index would not match its accounts; see findings/badger-backup-splits-transaction.sh.
-// The copy is never incremental, which loses keys, and never goes into a used database, whose old values can win.
+// transactions, so its index would not match its accounts; see
+// scripts/dependencies/badger-backup-splits-transaction.sh. The copy is never incremental, which loses keys, and never
+// goes into a used database, whose old values can win.
 func (b *badgerLedger) Snapshot() func(dir string) error {
 	return func(dir string) error {
 		target, err := openBadger(dir)

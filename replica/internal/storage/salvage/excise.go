@@ -119,9 +119,9 @@ func (x *Exciser) ingest(check *exciseCheck, paths []string) error {
 // published it.
 //
 // To remove [c, f) from an sstable with the keys a to z, pebble seeks to c and to f. It takes a failed seek for the end
-// of the sstable, and would then drop a and b, or f to z (findings/pebble-excise-read-error.sh). The store has just
-// made the same seeks, so that can only happen if a block goes bad in between. The store then fails, before pebble
-// can write the result to its manifest.
+// of the sstable, and would then drop a and b, or f to z (scripts/dependencies/pebble-excise-read-error.sh). The store
+// has just made the same seeks, so that can only happen if a block goes bad in between. The store then fails, before
+// pebble can write the result to its manifest.
 //
 // Pebble does not tell its file system on whose behalf it reads. A scan that meets a bad block at m during the excise
 // must not stop the store, so the store judges a failed read by its block.
