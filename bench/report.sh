@@ -52,7 +52,7 @@ large=("$peers" run -keys 1000000 -duration 10s)
 runs=3 step loads "${large[@]}" -workload write,read -system table,etcd-batched,dragonboat,redis
 step loads-512 "${large[@]}" -workload write -callers 512 -system table,etcd-batched,dragonboat
 
-# One round is too few: its median outage after a kill of the leader has been 21 ms in one run, and 32 ms in the next.
+# One round is too few: its median outage after a kill of the leader can be 21 ms in one run, and 32 ms in the next.
 leases=table,table-lease-50ms,table-lease-20ms
 step failover $peers failover -keys 100000 -trials 5 -rounds 3 -system $leases,etcd-fastest,etcd \
 	-kinds kill-follower,kill-leader,lose-follower,lose-leader

@@ -147,7 +147,7 @@ func (r results) listSteps() report.Table {
 
 // listRegressionChecks shows each check alongside the advantage in the published results.
 func (r results) listRegressionChecks() report.Table {
-	list := report.Table{{"check", "peer", "former target", "measured advantage", "fails below"}}
+	list := report.Table{{"check", "peer", "measured advantage", "fails below"}}
 	for _, c := range regressions.Checks {
 		measured := ""
 		if run := r.step(c.Step); run != nil {
@@ -155,7 +155,7 @@ func (r results) listRegressionChecks() report.Table {
 				measured = number(advantage)
 			}
 		}
-		list = append(list, []string{c.Title, code(c.Peer), number(c.FormerTarget), measured, number(c.Minimum)})
+		list = append(list, []string{c.Title, code(c.Peer), measured, number(c.Minimum)})
 	}
 	return list
 }

@@ -22,13 +22,6 @@ var sentences = map[string]sentence{
 			{step: "footprint", system: "table", metric: "other modules", show: median},
 		},
 	},
-	"ratios-in-brief": {
-		text: "In separate runs, the table served %s times as many writes as etcd, and %s times as many reads.",
-		figures: []line{
-			{step: "loads", system: "table", metric: writeRate, show: rangeOfRatiosTo("etcd-batched")},
-			{step: "loads", system: "table", metric: readRate, show: rangeOfRatiosTo("etcd-batched")},
-		},
-	},
 	"one-caller": {
 		text:    "A single caller makes only %s writes a second, because each write waits for the disks.",
 		figures: []line{{step: "systems", system: "table", metric: "write, 1 caller: throughput", show: median}},

@@ -68,7 +68,7 @@ var tables = map[string]table{
 		rows: slices.DeleteFunc(slices.Clone(failoverRows), func(row line) bool {
 			return row.system == "table-lease-50ms"
 		}),
-		columns: outageColumns,
+		columns: outageColumns[1:], // The README gives a kill of the leader as a range over runs.
 	},
 	"outages": {
 		all:     line{title: "outage, ms", step: "failover"},
@@ -218,9 +218,9 @@ var tables = map[string]table{
 	"examples": {
 		all: line{title: "example", metric: writeRate},
 		rows: []line{
-			{title: "`sync`; claim: 1,500", step: "clients", system: "sync"},
-			{title: "`async`; claim: 50,000", step: "clients", system: "async"},
-			{title: "`server-side`; claim: 10,000", step: "server-side", system: "server-side"},
+			{title: "`sync`; target: 1,500", step: "clients", system: "sync"},
+			{title: "`async`; target: 50,000", step: "clients", system: "async"},
+			{title: "`server-side`; target: 10,000", step: "server-side", system: "server-side"},
 			{title: "`tableserver`, over HTTP", step: "server-side", system: "tableserver-http"},
 		},
 		columns: []line{{title: "writes/s"}, durabilityColumn},

@@ -19,22 +19,20 @@ type Check struct {
 	// Title names the check in bench/results/README.md, and Step is the step of report.sh that has its figures.
 	Title, Step          string
 	System, Peer, Metric string
-	// FormerTarget is the advantage that we once aimed for, and missed. Only that page uses it.
-	FormerTarget float64
 	// Minimum is the smallest advantage that passes.
 	Minimum float64
 }
 
-// Checks lists all checks. Each minimum is about two thirds of the advantage on 2027-01-01, because two runs of the
-// same code have differed by a factor of 1.32. The minimums do not follow later results, so small losses add up until
-// a check fails. Raise one after an improvement.
+// Checks lists all checks. Set a minimum to about two thirds of the measured advantage, because two runs of the same
+// code can differ by a third. The minimums do not follow the published results, so small losses add up until a check
+// fails. Raise one after an improvement.
 var Checks = []Check{
-	{"outage, leader killed", "failover", "table", "etcd-fastest", "outage, kill-leader", 2, 1.1},
-	{"state machine", "machine-map", "statemachine", "dragonboat", "overwrite, 64 callers: throughput", 1, 0.55},
-	{"YCSB A", "ycsb", "table", "etcd-batched", "ycsb-a, 64 callers: throughput", 2, 0.8},
-	{"YCSB B", "ycsb", "table", "etcd-batched", "ycsb-b, 64 callers: throughput", 2, 1.15},
-	{"YCSB E", "ycsb", "table", "etcd-batched", "ycsb-e, 64 callers: throughput", 2, 1.2},
-	{"YCSB F", "ycsb", "table", "etcd-batched", "ycsb-f, 64 callers: throughput", 2, 0.9},
+	{"outage, leader killed", "failover", "table", "etcd-fastest", "outage, kill-leader", 1.1},
+	{"state machine", "machine-map", "statemachine", "dragonboat", "overwrite, 64 callers: throughput", 0.55},
+	{"YCSB A", "ycsb", "table", "etcd-batched", "ycsb-a, 64 callers: throughput", 0.8},
+	{"YCSB B", "ycsb", "table", "etcd-batched", "ycsb-b, 64 callers: throughput", 1.15},
+	{"YCSB E", "ycsb", "table", "etcd-batched", "ycsb-e, 64 callers: throughput", 1.2},
+	{"YCSB F", "ycsb", "table", "etcd-batched", "ycsb-f, 64 callers: throughput", 0.9},
 }
 
 // measurements are the command lines that yield the figures for Checks.
