@@ -11,7 +11,6 @@ import (
 	"maps"
 	"net"
 	"net/http"
-	"slices"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -25,6 +24,7 @@ import (
 	"github.com/skshohagmiah/clusterkit/internal/transport/rawconn"
 	"github.com/skshohagmiah/clusterkit/internal/util/guard"
 	"github.com/skshohagmiah/clusterkit/internal/util/resources"
+	"github.com/skshohagmiah/clusterkit/internal/util/setting"
 	"github.com/skshohagmiah/clusterkit/internal/util/switches"
 	"github.com/skshohagmiah/clusterkit/internal/util/wakeup"
 )
@@ -185,6 +185,7 @@ func New(seeds []string, opts ...Option) (*Client, error) {
 	for _, opt := range opts {
 		opt(&o)
 	}
+	seeds = setting.List(strings.Join(seeds, ",")) // The program may have split a variable with a last comma.
 	if len(seeds) == 0 {
 		return nil, errors.New("client: seeds is empty: pass the HTTP address of at least one node, " +
 			"for example 10.0.0.1:8080")
@@ -206,7 +207,7 @@ func New(seeds []string, opts ...Option) (*Client, error) {
 	c := &Client{
 		opts:      o,
 		dnsCache:  dial.NewResolver(dial.SystemLookup),
-		seeds:     slices.Clone(seeds),
+		seeds:     seeds,
 		refresh:   make(chan struct{}, 1),
 		createdAt: time.Now(),
 		changed:   make(chan struct{}),

@@ -178,6 +178,7 @@ func TestNew_ErrorNamesInvalidArgument(t *testing.T) {
 	for want, call := range map[string]func() (*client.Client, error){
 		"seeds is empty":   func() (*client.Client, error) { return client.New(nil) },
 		`seed "10.0.0.1"`:  func() (*client.Client, error) { return client.New([]string{"10.0.0.1"}) },
+		`seed "b"`:         func() (*client.Client, error) { return client.New([]string{"", " a:1\r", " b"}) },
 		"WithPollInterval": func() (*client.Client, error) { return newWithOption(client.WithPollInterval(-1)) },
 		"WithAuthToken":    func() (*client.Client, error) { return newWithOption(client.WithAuthToken("secret\n")) },
 	} {

@@ -97,31 +97,23 @@ func (g *BrowserGuard) Check(r *http.Request, encrypted bool) error {
 		return ErrCrossOrigin // This comes first, because a caller may tolerate ErrUnknownHost.
 	}
 	if !encrypted && !g.AllowsHost(r.Host) {
-		return unknownHost(r)
+		return UnknownHost(r)
 	}
 	return nil
 }
 
-func unknownHost(r *http.Request) error {
+// UnknownHost returns the error for a request whose host the node does not know. It matches ErrUnknownHost.
+func UnknownHost(r *http.Request) error {
 	return fmt.Errorf("%w: %.100q: add the name to Security.HTTPNames (HTTP_NAMES), or use an IP address or localhost",
 		ErrUnknownHost, r.Host)
 }
 
-// unknownHostHeader marks a request for an unknown host. Unlike a value in the context, a header follows the request
+// UnknownHostHeader marks a request for an unknown host. Unlike a value in the context, a header follows the request
 // through a route to another node. A client that sends it only gets its own request refused.
-const unknownHostHeader = "Clusterkit-Unknown-Host"
+const UnknownHostHeader = "Clusterkit-Unknown-Host"
 
 // MarkUnknownHost adds a header to a request that a server accepts although Check has returned ErrUnknownHost.
-func MarkUnknownHost(r *http.Request) { r.Header.Set(unknownHostHeader, "true") }
-
-// CheckHostMark returns ErrUnknownHost if r has passed through [MarkUnknownHost]. The library's handlers call it,
-// because they may run inside an application's server that accepts any name.
-func CheckHostMark(r *http.Request) error {
-	if r.Header.Get(unknownHostHeader) != "" {
-		return unknownHost(r)
-	}
-	return nil
-}
+func MarkUnknownHost(r *http.Request) { r.Header.Set(UnknownHostHeader, "true") }
 
 // normalizeHost returns the host of addr in lowercase, without port, brackets or trailing dot.
 func normalizeHost(addr string) string {

@@ -138,10 +138,5 @@ func (c *Client) Limit(r Resource) int64 {
 	return min(c.own.limit[r], c.total.limit[r])
 }
 
-// Used returns the units of a resource that the client holds.
-func (c *Client) Used(r Resource) int64 {
-	if c == nil {
-		return 0
-	}
-	return c.own.used[r].Load()
-}
+// Used returns the units of a resource that the client holds. The client must not be nil.
+func (c *Client) Used(r Resource) int64 { return c.own.used[r].Load() }

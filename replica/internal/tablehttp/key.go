@@ -36,7 +36,7 @@ func (t *Table) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 }
 
 func (t *Table) serve(w http.ResponseWriter, r *http.Request) error {
-	if err := access.CheckHostMark(r); err != nil {
+	if err := checkHostMark(r); err != nil {
 		return err
 	}
 	if err := t.raw.Err(); err != nil {
@@ -305,5 +305,14 @@ func writeJSON(w http.ResponseWriter, status int, document any) error {
 		return err
 	}
 	writeBody(w, status, body)
+	return nil
+}
+
+// checkHostMark returns an error if r has passed through [access.MarkUnknownHost]. A table's handlers call it, because
+// they may run inside an application's server that accepts any name.
+func checkHostMark(r *http.Request) error {
+	if r.Header.Get(access.UnknownHostHeader) != "" {
+		return access.UnknownHost(r)
+	}
 	return nil
 }

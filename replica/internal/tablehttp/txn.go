@@ -76,7 +76,7 @@ func (h *transactionHandler) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 }
 
 func (h *transactionHandler) serve(w http.ResponseWriter, r *http.Request) error {
-	if err := access.CheckHostMark(r); err != nil {
+	if err := checkHostMark(r); err != nil {
 		return err
 	}
 	if r.Method != http.MethodPost {
