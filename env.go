@@ -176,7 +176,7 @@ func envVariables(o *Options, files *TLS) []envVariable {
 		{"AUTH_READS", "Security.AuthReads", into(&security.AuthReads, parseBool)},
 		{"INSECURE", "Security.Insecure", into(&security.Insecure, parseBool)},
 		{"ENCRYPTED_NETWORK", "Security.EncryptedNetwork", into(&security.EncryptedNetwork, parseBool)},
-		{"ALLOWED_CIDRS", "Security.AllowedCIDRs", into(&security.AllowedCIDRs, listOf(parseText[string]))},
+		{"ALLOWED_CIDRS", "Security.AllowedCIDRs", into(&security.AllowedCIDRs, parseNetworks)},
 		{"HTTP_NAMES", "Security.HTTPNames", into(&security.HTTPNames, listOf(parseText[string]))},
 		{"FORWARD_SERVICES", "Security.ForwardServices", into(&security.ForwardServices, listOf(parseText[string]))},
 		{"ROLES", "Security.Roles", into(&security.Roles, setting.ParseJSON)},
@@ -281,6 +281,14 @@ func parseAddr(addr string) (string, error) {
 func parseJoinAddr(text string) (string, error) {
 	addrs, err := listOf(parseAddr)(text)
 	return strings.Join(addrs, ","), err
+}
+
+// parseNetworks refuses a list without items, such as "${A},${B}" can leave, because that would allow every host.
+func parseNetworks(text string) ([]string, error) {
+	if networks := setting.List(text); len(networks) > 0 {
+		return networks, nil
+	}
+	return nil, errors.New("all items are empty: name a network, or unset the variable to allow every host")
 }
 
 func parseMember(text string) (string, error) {

@@ -146,6 +146,7 @@ func TestOptionsFromEnv_NamesEveryBadVariable(t *testing.T) {
 		`ROLES=[{"name":"s3cret/Token="}]`,
 		`ROLES=[{"s3cret":"app"}]`, `ROLES=[{"name":"app","grants":[{"table":"kv","prefx":"a/"}]}]`,
 		"CLUSTER_SECRET_FILE=s3cret", "CLUSTER_SECRET_FILE="+fileWith(t, "s3cret"),
+		"ALLOWED_CIDRS=,", // as from "${A},${B}", which must not turn the filter off
 		"HTTP_NAMES=*.example.com", "HTTP_NAMES=https://a.example", "HTTP_NAMES=a.example b.example",
 	) {
 		check(pair)
@@ -212,6 +213,7 @@ func TestOptionsFromEnv_IgnoresHowAValueWasSaved(t *testing.T) {
 		clean := name + "=" + value
 		same(clean, name+"=\uFEFF"+value+"\r")
 		same(clean, name+"_FILE="+fileWith(t, value)+"\r")
+		same(clean, name+"_FILE="+fileWith(t, "\u00A0"+value+"\u00A0"))
 		for _, content := range windowsForms(t, "\n"+value+"\n") {
 			same(clean, name+"_FILE="+fileWith(t, content))
 		}
@@ -227,6 +229,25 @@ func TestOptionsFromEnv_IgnoresHowAValueWasSaved(t *testing.T) {
 	}
 	if o, err := optionsFrom(t, "ROLES="+roles); err != nil || o.Security.Roles[0].Grants[0].Prefix != prefix {
 		t.Errorf("got %+v, %v, want the prefix %q", o.Security.Roles, err, prefix)
+	}
+}
+
+// A program may pass the bytes of a file as they are.
+func TestSecret_MayBeTheContentOfAFileFromWindows(t *testing.T) {
+	t.Parallel()
+	secret := authority.NewSecret() + "\n"
+	start := func(content string) error {
+		_, err := NewClusterKit(Options{NodeID: "node-1", HTTPAddr: ":8080", Security: Security{Secret: content}})
+		return err
+	}
+	forms := windowsForms(t, secret)
+	for _, content := range forms {
+		if err := start(content + content); err != nil {
+			t.Errorf("%q: %v", content, err)
+		}
+	}
+	if err := start(forms[2] + secret); !strings.Contains(fmt.Sprint(err), "encoding") {
+		t.Errorf("UTF-8 after UTF-16: got %v, want an error that names the encoding", err)
 	}
 }
 
@@ -308,6 +329,7 @@ func TestOptionsFromEnv_LocatesASlipInTheRoles(t *testing.T) {
 		{`"grants": [{"table": "kv", "prefx": "a/"}]}]`, "unknown: use those of clusterkit.Grant"},
 		{`"` + token + `": true}]`, "unknown: use those of clusterkit.ClientRole"},
 		{`"` + token + `": 1, "` + token + `": 2}]`, "unknown"},
+		{`"op_erate": true}]`, "unknown"},
 		{`"operate": "` + token + `"}]`, "use bool"},
 		{`"streams": "` + token + `"}]`, "use []string"},
 		{`"limits": {"bytes": 1e99}}]`, "use int64"},

@@ -137,7 +137,7 @@ func WithCertificates(ca, cert, key, domain string) Option {
 // WithAuthToken sets the operators' token. The client sends it only to a node's HTTP API,
 // only when the node requires it, and only over TLS or to the local machine. It may also be the token of a role.
 // If a node rejects it, calls fail with ErrDenied, and the client tries no other credentials. Default: none.
-func WithAuthToken(token string) Option { return func(o *options) { o.token = token } }
+func WithAuthToken(token string) Option { return func(o *options) { o.token = setting.Trim(token) } }
 
 // WithInsecureToken also allows sending the token to other machines over plain HTTP.
 // An eavesdropper on the network can then read it.
@@ -302,7 +302,7 @@ func (o *options) validate() error {
 	case o.forwarding > ForwardNever:
 		return fmt.Errorf("client: WithForwarding(%d): use ForwardAuto, ForwardAlways or ForwardNever", o.forwarding)
 	case strings.ContainsAny(o.token, "\r\n"):
-		return errors.New("client: WithAuthToken: the token contains a line break: trim it")
+		return errors.New("client: WithAuthToken: the token contains a line break: copy it onto one line")
 	case o.tls != nil && o.loadTLS != nil:
 		return errors.New("client: WithTLS and WithCertificates exclude each other: use one")
 	case o.secret != nil && (o.tls != nil || o.loadTLS != nil || o.token != ""):

@@ -180,7 +180,7 @@ func TestNew_ErrorNamesInvalidArgument(t *testing.T) {
 		`seed "10.0.0.1"`:  func() (*client.Client, error) { return client.New([]string{"10.0.0.1"}) },
 		`seed "b"`:         func() (*client.Client, error) { return client.New([]string{"", " a:1\r", " b"}) },
 		"WithPollInterval": func() (*client.Client, error) { return newWithOption(client.WithPollInterval(-1)) },
-		"WithAuthToken":    func() (*client.Client, error) { return newWithOption(client.WithAuthToken("secret\n")) },
+		"WithAuthToken":    func() (*client.Client, error) { return newWithOption(client.WithAuthToken("sec\nret")) },
 	} {
 		if _, err := call(); err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("got %v, want an error that contains %q", err, want)
@@ -247,4 +247,13 @@ func TestClose_CancelsDialStream(t *testing.T) {
 	if _, err := cl.DialStream(t.Context(), "c", "echo"); !errors.Is(err, context.Canceled) {
 		t.Errorf("got %v, want context.Canceled", err)
 	}
+}
+
+func TestNew_TakesATokenWithItsFinalLineBreak(t *testing.T) {
+	t.Parallel()
+	cl, err := newWithOption(client.WithAuthToken("\uFEFFsecret\r\n"))
+	if err != nil {
+		t.Fatal(err)
+	}
+	_ = cl.Close()
 }

@@ -12,6 +12,7 @@ import (
 	"github.com/skshohagmiah/clusterkit/http/api"
 	"github.com/skshohagmiah/clusterkit/http/httpjson"
 	"github.com/skshohagmiah/clusterkit/internal/topology"
+	"github.com/skshohagmiah/clusterkit/internal/util/setting"
 )
 
 // rebalanceCmd implements rebalance and resume, which take no arguments.
@@ -191,9 +192,13 @@ func (c *planCmd) Run(e *env) error {
 	for i, id := range c.Add {
 		add[i] = map[string]string{"id": id}
 	}
+	weights := make(map[string]int)
+	for id, weight := range c.Weight {
+		weights[setting.Trim(id)] = weight
+	}
 	var plan planJSON
 	request := map[string]any{
-		"add": add, "remove": c.Remove, "weights": c.Weight, "replication_factor": c.ReplicationFactor,
+		"add": add, "remove": c.Remove, "weights": weights, "replication_factor": c.ReplicationFactor,
 	}
 	if err := c.post(e.ctx, "rebalance/plan", request, &plan); err != nil {
 		return err

@@ -347,7 +347,8 @@ func checkNumbersShown(given, shown []byte) (err error) {
 // adviceFor returns the fix for a value of parseTree that would change.
 func adviceFor(given any) string {
 	if parseDecimal(given).isInteger {
-		return "send a value that the type can hold, such as an ID in a string, or a float with a decimal point"
+		return "send a value that the type can hold: an ID needs a string or an integer type, and only a number " +
+			"whose last digits do not matter may get a decimal point"
 	}
 	return "send a value that the type can hold"
 }

@@ -12,12 +12,19 @@ import (
 	"github.com/skshohagmiah/clusterkit/internal/util/setting"
 )
 
-// pemPart matches a comment, a whole certificate, or else a trace of one. Package pem skips
-// whatever it cannot read, so only the traces reveal a certificate that a paste has damaged. U+2D2D is two dashes of
-// UTF-8 that were appended to a file in UTF-16.
-var pemPart = regexp.MustCompile(`(?m)(^[ \t\x{FEFF}]*#[^\r\n]*)` +
+// pemPart finds whatever may be a certificate, because package pem silently skips what it cannot read. It matches:
+//
+//  1. as its group, a comment or a block of another kind;
+//  2. a whole certificate;
+//  3. a trace of one that a paste has damaged: a marker, the start of its body, PEM in base64, or U+2D2D, which is
+//     two dashes in UTF-8 that were appended to a file in UTF-16.
+var pemPart = regexp.MustCompile(`(?m)` +
+	`(^[ \t\x{FEFF}]*#[^\r\n]*|-----BEGIN [\w ]*(?:KEY|CRL|REQUEST|PARAMETERS)-----(?:-?[^-])*-----END[^-]*)` +
 	`|^[ \t\x{FEFF}]*-----BEGIN CERTIFICATE-----[^-]*-----END CERTIFICATE-----` +
-	`|(?:BEGIN|END) [A-Z0-9 ]*(?:CERTIFICATE|PKCS7)|\x{2D2D}`)
+	`|(?:BEGIN|END)\W(?:\w+ )?(?:CERTIFICATE|PKCS7)|\b(?:MI|LS0t)[\w+/]{40}|\x{2D2D}`)
+
+// unindent removes the indentation and the byte order marks from each line of PEM.
+func unindent(text string) []byte { return []byte(strings.Join(setting.List(text), "\n")) }
 
 // ReadCertificates returns the certificates of a file as plain PEM. It skips comments, descriptions and keys. For any
 // certificate that cannot be used, the error has the file and the line.
@@ -27,11 +34,10 @@ func ReadCertificates(file string) (certificates []byte, _ error) {
 		return nil, fmt.Errorf("%s: %w", file, err)
 	}
 	for _, match := range pemPart.FindAllStringSubmatchIndex(text, -1) {
-		if isComment := match[2] >= 0; isComment {
+		if isOther := match[2] >= 0; isOther {
 			continue
 		}
-		unindented := strings.Join(setting.List(text[match[0]:match[1]]), "\n")
-		block, _ := pem.Decode([]byte(unindented))
+		block, _ := pem.Decode(unindent(text[match[0]:match[1]]))
 		if _, err := x509.ParseCertificate(cmp.Or(block, &pem.Block{}).Bytes); err != nil {
 			return nil, fmt.Errorf("%s, line %d: %w: remove it, or copy it again with `openssl x509 -in FILE`, "+
 				"on lines of its own", file, 1+strings.Count(text[:match[0]], "\n"), err)
@@ -58,7 +64,7 @@ func LoadCAPool(file string) (*x509.CertPool, error) {
 func LoadKeyPair(certFile, keyFile string) (pair tls.Certificate, _ error) {
 	certificates, certErr := ReadCertificates(certFile)
 	key, keyErr := setting.ReadFile(keyFile)
-	pair, err := tls.X509KeyPair(certificates, []byte(key))
+	pair, err := tls.X509KeyPair(certificates, unindent(key))
 	if err = cmp.Or(certErr, keyErr, err); err != nil {
 		return pair, fmt.Errorf("certs: Cert %s with Key %s: %w", certFile, keyFile, err)
 	}

@@ -13,6 +13,7 @@ import (
 	"encoding/hex"
 	"errors"
 	"fmt"
+	"io"
 	"math/big"
 	"strings"
 	"time"
@@ -43,7 +44,8 @@ type Secret struct{ bytes *[secretBytes]byte }
 // It refuses a password, because any certificate would let an attacker test guesses offline. The checksum exposes even
 // one that was padded or hashed to the right length.
 func ParseSecrets(text string) ([]Secret, error) {
-	words := setting.List(strings.Join(strings.Fields(text), ",")) // Space separates secrets too.
+	plain, _ := io.ReadAll(setting.Decode(strings.NewReader(text)))         // It may be a file's bytes. A string cannot fail.
+	words := setting.List(strings.Join(strings.Fields(string(plain)), ",")) // Space separates secrets too.
 	if len(words) == 0 {
 		return nil, errors.New("it is empty: create a secret with `clusterkit keys generate`")
 	}
@@ -51,8 +53,8 @@ func ParseSecrets(text string) ([]Secret, error) {
 	for i, word := range words {
 		decoded, err := base64.StdEncoding.DecodeString(word)
 		if err != nil || len(decoded) != secretBytes || word != EncodeSecret([SecretRandomBytes]byte(decoded)) {
-			return nil, fmt.Errorf("item %d is mistyped, or is a password, which could be guessed: "+
-				"use the output of `clusterkit keys generate`", i+1)
+			return nil, fmt.Errorf("item %d is mistyped, has another encoding than its file, or is a password, which "+
+				"could be guessed: use the output of `clusterkit keys generate`, on a line of its own", i+1)
 		}
 		secrets[i] = Secret{(*[secretBytes]byte)(decoded)}
 	}

@@ -22,8 +22,8 @@ const (
 	RefusedHeader = "Clusterkit-Refused"
 )
 
-// attemptKey is the context key of an *atomic.Value, which holds the ID of an attempt until ClaimAttempt takes it.
-type attemptKey struct{}
+// AttemptKey is the context key of an *atomic.Value, which holds the ID of an attempt until a route takes it.
+type AttemptKey struct{}
 
 // HideAttempt returns a request that has the ID of the attempt in its context, and not in its header.
 func HideAttempt(r *http.Request) *http.Request {
@@ -33,19 +33,10 @@ func HideAttempt(r *http.Request) *http.Request {
 	}
 	var hidden atomic.Value
 	hidden.Store(id)
-	r = r.WithContext(context.WithValue(r.Context(), attemptKey{}, &hidden))
+	r = r.WithContext(context.WithValue(r.Context(), AttemptKey{}, &hidden))
 	r.Header = maps.Clone(r.Header)
 	delete(r.Header, AttemptHeader)
 	return r
-}
-
-// ClaimAttempt returns the ID that HideAttempt has hidden, or "". Only the first call gets it: if a request passes
-// through two routes, a refusal by the second says nothing about the first.
-func ClaimAttempt(r *http.Request) string {
-	if hidden, ok := r.Context().Value(attemptKey{}).(*atomic.Value); ok {
-		return hidden.Swap("").(string)
-	}
-	return ""
 }
 
 // MarkRefused tells the client that its attempt has not run. It does nothing if id is "".

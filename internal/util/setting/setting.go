@@ -6,6 +6,7 @@
 package setting
 
 import (
+	jsonv1 "encoding/json"
 	"encoding/json/jsontext"
 	"encoding/json/v2"
 	"errors"
@@ -65,31 +66,39 @@ func List(text string) (items []string) {
 	return items
 }
 
-// Variable returns a trimmed environment variable, and the error of [Check] for it. The name of a node or a build may
-// end with a number sign, as in "Server #1".
+// Variable returns a trimmed environment variable, and an error if it was written for a shell; see [Check].
 func Variable(name string) (string, error) {
 	value := Trim(os.Getenv(name))
-	if name == "NODE_NAME" || name == "APP_BUILD" {
-		return value, Check(numberSign.ReplaceAllString(value, ""))
+	if literal := literals[name]; literal != nil {
+		return value, Check(literal.ReplaceAllString(value, "x"))
 	}
 	return value, Check(value)
 }
 
-var numberSign = regexp.MustCompile(`\s#\d+$`)
+// literals has the parts of some variables that only look like a shell's syntax.
+var literals = map[string]*regexp.Regexp{
+	"NODE_NAME": inLabel, "APP_BUILD": inLabel, "AUTH_TOKEN": inToken, "CLUSTERKIT_TOKEN": inToken,
+	"ROLES": inJSON, "CLIENT_LIMITS": inJSON, "TOTAL_CLIENT_LIMITS": inJSON,
+}
 
-// leftovers has the syntax that a shell interprets, but that "docker run --env-file", systemd or Kubernetes may pass on
-// unchanged. The prefix ^[^{]* spares the strings in JSON, where a key's prefix may have any character.
+var (
+	inLabel = regexp.MustCompile(`#\d|\s"[^"]*"|\s'[^']*'`) // such as: Server #1
+	inToken = regexp.MustCompile(`^~[^/]`)
+	inJSON  = regexp.MustCompile(`[{\[,:]\s*"(\\.|[^"\\$]|\$+[^"\\${])*\$*"`) // a string without ${
+)
+
+// leftovers has the syntax that a shell or a template interprets, but that "docker run --env-file", systemd or
+// Kubernetes may pass on unchanged.
 var leftovers = []struct {
 	pattern *regexp.Regexp
 	problem string
 }{
-	{regexp.MustCompile(`(^|\s)#[^"]*$`), "a comment, which only a shell removes: put that on a line of its own"},
-	{regexp.MustCompile("^[\"'`“‘]|[\"'`”’]$|" + `^[^{]*(".*"|[/,]'.*'|\\ )`),
-		"quotes or escapes, which only a shell removes: write it without them"},
-	{regexp.MustCompile(`\$[{(]\w|^[^{]*(\$[A-Za-z_]|%[A-Za-z_]\w*%)`),
+	{regexp.MustCompile(`^#|\s(#|;|//)`), "a comment, which only a shell removes: put that on a line of its own"},
+	{regexp.MustCompile(`\$[{(\w]|%[A-Za-z_]\w*%|^%\w/|\{\{`),
 		"a reference such as ${NAME}, which nothing has replaced: write the value itself"},
-	// A token may start with a tilde, but has at least 16 characters.
-	{regexp.MustCompile(`^~[\w.-]{0,14}([/\\]|$)`), "a ~, which only a shell replaces: write the full path"},
+	{regexp.MustCompile("^['`“‘]|['`”’]$|" + `"|[/,\s]'.*'|\\ `),
+		"quotes or escapes, which only a shell removes: write it without them"},
+	{regexp.MustCompile(`^~`), "a ~, which only a shell replaces: write the full path"},
 	{regexp.MustCompile(`^\s|\s$|\r/`), "space or a line break at one end: remove that"},
 }
 
@@ -108,9 +117,10 @@ func Check(value string) error {
 // misspelled prefix would grant a whole table. The error has the line, and replaces the decoder's own, which could
 // quote a token.
 func ParseJSON[T any](text string) (value T, _ error) {
-	err := json.Unmarshal([]byte(text), &value, json.RejectUnknownMembers(true), json.MatchCaseInsensitiveNames(true))
+	err := json.Unmarshal([]byte(Trim(text)), &value, json.RejectUnknownMembers(true),
+		json.MatchCaseInsensitiveNames(true), jsonv1.MatchCaseSensitiveDelimiter(true))
 	errorAt := func(offset int64, problem string) error {
-		lines := strings.Split(text[:offset], "\n")
+		lines := strings.Split(text[:strings.Index(text, Trim(text))+int(offset)], "\n")
 		return fmt.Errorf("line %d, column %d: %s", len(lines), len([]rune(lines[len(lines)-1]))+1, problem)
 	}
 	syntax, isSyntax := errors.AsType[*jsontext.SyntacticError](err)

@@ -96,7 +96,7 @@ func (rt *Route) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		return
 	}
 	r = keyed.HideAttempt(r)
-	attemptID := keyed.ClaimAttempt(r)
+	attemptID := claimAttempt(r)
 	if rt.router.refusesClients.Load() {
 		rt.counts[outcomeUnavailable].Add(1)
 		writeUnavailable(w, r, attemptID, errStopping)
@@ -288,4 +288,13 @@ func (rt *Route) serveLocally(w http.ResponseWriter, r *http.Request, held *hold
 func writeUnavailable(w http.ResponseWriter, r *http.Request, attemptID string, reason error) {
 	keyed.MarkRefused(w, attemptID)
 	failure{http.StatusServiceUnavailable, reason.Error() + ": send the request again"}.respond(w, r)
+}
+
+// claimAttempt returns the ID that keyed.HideAttempt has hidden, or "". Only the first call gets it: if a request
+// passes through two routes, a refusal by the second says nothing about the first.
+func claimAttempt(r *http.Request) string {
+	if hidden, ok := r.Context().Value(keyed.AttemptKey{}).(*atomic.Value); ok {
+		return hidden.Swap("").(string)
+	}
+	return ""
 }
