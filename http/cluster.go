@@ -3,6 +3,7 @@ package http
 import (
 	"context"
 	"net/http"
+	"regexp"
 	"strconv"
 	"strings"
 	"time"
@@ -40,6 +41,9 @@ func checkNotModified(w http.ResponseWriter, r *http.Request, tag string) bool {
 	return matched
 }
 
+// firstETag matches the start of a list. A tag may contain a comma, so the list cannot be split at commas.
+var firstETag = regexp.MustCompile(`^[ \t,]*(?:W/)?"[^"]*"`)
+
 // etagMatches evaluates If-None-Match headers (RFC 9110, section 13.1.2). A header is a list of entity
 // tags, which are compared weakly, or "*", which matches any tag. Parsing of a header stops at the
 // first malformed element.
@@ -48,18 +52,11 @@ func etagMatches(headers []string, tag string) bool {
 		if strings.TrimSpace(rest) == "*" {
 			return true
 		}
-		for {
-			rest = strings.TrimPrefix(strings.TrimLeft(rest, " \t,"), "W/")
-			// A tag may contain a comma, so the header cannot be split at commas.
-			inside, opened := strings.CutPrefix(rest, `"`)
-			name, after, closed := strings.Cut(inside, `"`)
-			if !opened || !closed {
-				break
-			}
-			if netutil.OriginalETag(`"`+name+`"`) == tag {
+		for item := firstETag.FindString(rest); item != ""; item = firstETag.FindString(rest) {
+			if netutil.OriginalETag(strings.TrimLeft(item, " \t,")) == tag {
 				return true
 			}
-			rest = after
+			rest = rest[len(item):]
 		}
 	}
 	return false

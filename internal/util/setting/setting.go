@@ -81,11 +81,14 @@ var literals = map[string]*regexp.Regexp{
 	"ROLES": inJSON, "CLIENT_LIMITS": inJSON, "TOTAL_CLIENT_LIMITS": inJSON,
 }
 
-var (
-	inLabel = regexp.MustCompile(`#\d|\s"[^"]*"|\s'[^']*'`) // such as: Server #1
-	inToken = regexp.MustCompile(`^~[^/]`)
-	inJSON  = regexp.MustCompile(`[{\[,:]\s*"(\\.|[^"\\$]|\$+[^"\\${])*\$*"`) // a string without ${
-)
+// inLabel matches a number sign or inner quotes in a name for people, such as: Server #1.
+var inLabel = regexp.MustCompile(`#\d|\s"[^"]*"|\s'[^']*'`)
+
+// inToken matches the tilde with which a random token may start.
+var inToken = regexp.MustCompile(`^~[^/]`)
+
+// inJSON matches a string, such as a prefix of keys. It may have any character, but no "${".
+var inJSON = regexp.MustCompile(`[{\[,:]\s*"(\\.|[^"\\$]|\$+[^"\\${])*\$*"`)
 
 // leftovers has the syntax that a shell or a template interprets, but that "docker run --env-file", systemd or
 // Kubernetes may pass on unchanged.
