@@ -32,7 +32,7 @@ faults: bin/bench ## inject process, network and disk faults; needs root (ONLY=n
 jepsen: bin/bench ## check histories under faults for linearizability, in 20 minutes (ARGS='-budget 1h')
 	@bin/bench jepsen $(ARGS)
 
-kubernetes: ## test deploy/kubernetes on a real control plane; needs root, Docker, 20 minutes, and 30 more at first (KEEP=1)
+kubernetes: ## test deploy/kubernetes on a real control plane; needs root, Docker, 35 minutes, and 30 more at first (KEEP=1)
 	@scripts/kubernetes.sh $(if $(KEEP),-keep)
 
 bench: bin/bench ## measure this machine in five minutes, and write bin/report.html (ARGS=-help lists more)
