@@ -156,8 +156,8 @@ func (n *Node) checkClusterName(stored string) error {
 		return nil
 	}
 	return fmt.Errorf("%w: DataDir %s belongs to the cluster %q, but Config.ClusterName is %q: to copy a cluster, "+
-		"restore its backup into a new one with empty DataDirs; to move it, keep the name %[3]q or set none, and start "+
-		"only once the original is gone", join.ErrRefused, n.config.DataDir, stored, requested)
+		"restore its backup into a new one with empty DataDirs; to move it, keep the name %[3]q or set none, and "+
+		"start only once the original is gone", join.ErrRefused, n.config.DataDir, stored, requested)
 }
 
 // joinCluster makes one attempt to find the cluster and start the member.

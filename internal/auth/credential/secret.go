@@ -44,8 +44,9 @@ type Secret struct{ bytes *[secretBytes]byte }
 // It refuses a password, because any certificate would let an attacker test guesses offline. The checksum exposes even
 // one that was padded or hashed to the right length.
 func ParseSecrets(text string) ([]Secret, error) {
-	plain, _ := io.ReadAll(setting.Decode(strings.NewReader(text)))         // It may be a file's bytes. A string cannot fail.
-	words := setting.List(strings.Join(strings.Fields(string(plain)), ",")) // Space separates secrets too.
+	// The text may be the bytes of a file, whose reading cannot fail here. Space separates secrets too.
+	plain, _ := io.ReadAll(setting.Decode(strings.NewReader(text)))
+	words := setting.List(strings.Join(strings.Fields(string(plain)), ","))
 	if len(words) == 0 {
 		return nil, errors.New("it is empty: create a secret with `clusterkit keys generate`")
 	}
