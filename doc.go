@@ -30,7 +30,8 @@
 //	partition, err := ck.GetPartition("user:123")
 //	primary := ck.GetPrimary(partition)    // accepts the key's writes
 //	followers := ck.GetReplicas(partition) // must receive them too
-//	mine := ck.IsPrimary(partition)
+//	nodes := ck.GetNodes(partition)        // both
+//	me, isPrimary, isFollower := ck.GetMyNodeID(), ck.IsPrimary(partition), ck.IsReplica(partition)
 //
 // The node "node-1" bootstraps the cluster. Every other node sets JoinAddr to the
 // HTTPAddr of a member. Most programs read these options with [OptionsFromEnv], and

@@ -7,6 +7,7 @@ require (
 	github.com/miekg/dns v1.1.76
 	github.com/skshohagmiah/clusterkit v0.2.0
 	github.com/skshohagmiah/clusterkit/examples v0.0.0
+	golang.org/x/text v0.45.0
 	gonum.org/v1/plot v0.17.0
 )
 
@@ -80,7 +81,6 @@ require (
 	golang.org/x/net v0.65.0 // indirect
 	golang.org/x/sync v0.25.0 // indirect
 	golang.org/x/sys v0.51.0 // indirect
-	golang.org/x/text v0.45.0 // indirect
 	golang.org/x/time v0.16.0 // indirect
 	google.golang.org/protobuf v1.36.12 // indirect
 )

@@ -9,7 +9,6 @@ import (
 	"time"
 
 	"github.com/skshohagmiah/clusterkit/internal/lab/cluster"
-	"github.com/skshohagmiah/clusterkit/internal/util/setting"
 )
 
 // Flags holds the flags of a subcommand, and validates them before the subcommand runs. A number
@@ -80,7 +79,7 @@ func (f Flags) IsSet(name string) (set bool) {
 func (f Flags) Numbers(chosen *[]int, name, defaults, usage string) {
 	f.declare(name, defaults, "comma-separated "+usage, func(value string) error {
 		*chosen = nil
-		for _, element := range listItems(value) {
+		for _, element := range Items(value) {
 			number, err := strconv.Atoi(element)
 			if err != nil || number < 1 {
 				return fmt.Errorf("%q is not a positive integer", element)
@@ -91,9 +90,10 @@ func (f Flags) Numbers(chosen *[]int, name, defaults, usage string) {
 	})
 }
 
-// listItems returns the items of a list. A list without any has one empty item, which no flag accepts.
-func listItems(value string) []string {
-	if items := setting.List(value); len(items) > 0 {
+// Items splits a list at commas, and ignores space and empty items. If none is left, it returns one empty item, which
+// no flag accepts.
+func Items(list string) []string {
+	if items := strings.Fields(strings.ReplaceAll(list, ",", " ")); len(items) > 0 {
 		return items
 	}
 	return []string{""}
@@ -116,7 +116,7 @@ func List[T any](f Flags, chosen *[]T, name, defaults, usage string, options []T
 		if value == "" && f.minimum(name) == 0 {
 			return nil
 		}
-		for _, element := range listItems(value) {
+		for _, element := range Items(value) {
 			option, err := choose("name", element, options, nameOf)
 			if err != nil {
 				return err

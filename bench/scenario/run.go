@@ -18,7 +18,6 @@ import (
 	"github.com/skshohagmiah/clusterkit/internal/lab/fault"
 	"github.com/skshohagmiah/clusterkit/internal/lab/report"
 	"github.com/skshohagmiah/clusterkit/internal/lab/workload"
-	"github.com/skshohagmiah/clusterkit/internal/util/setting"
 )
 
 const (
@@ -125,17 +124,7 @@ func (o *runOptions) useDeployed(flags command.Flags, addrs string) error {
 	if slices.ContainsFunc(o.kinds, func(k workload.Kind) bool { return strings.HasPrefix(k.Name, "ycsb") }) {
 		return errors.New("the keys of YCSB have no prefix, so they could replace yours: choose another workload")
 	}
-	o.deployed.Addrs = setting.List(addrs)
-	for name, field := range map[string]*string{ // the variables of the clusterkit command
-		"CLUSTERKIT_TOKEN": &o.deployed.Token, "CLUSTERKIT_CA": &o.deployed.CA,
-		"CLUSTERKIT_CERT": &o.deployed.Cert, "CLUSTERKIT_KEY": &o.deployed.Key,
-	} {
-		value, err := setting.Variable(name)
-		if err != nil {
-			return fmt.Errorf("%s: %w", name, err)
-		}
-		*field = value
-	}
+	o.deployed.Addrs = command.Items(addrs)
 	o.Systems = []cluster.System{o.deployed.System()}
 	o.prefix = "bench-" + rand.Text()[:8] + "/" // No key of the user has this prefix.
 	return nil

@@ -10,7 +10,6 @@ import (
 	"io"
 	"net"
 	"net/http"
-	"os"
 	"slices"
 	"strconv"
 	"strings"
@@ -18,13 +17,8 @@ import (
 	"unicode"
 
 	"github.com/skshohagmiah/clusterkit/bench/command"
-	"github.com/skshohagmiah/clusterkit/internal/auth/certs"
 	"github.com/skshohagmiah/clusterkit/internal/lab/workload"
-	"github.com/skshohagmiah/clusterkit/internal/util/setting"
 )
-
-// maxBodyFileBytes limits the file of -body. Every request in flight has its own copy of the body.
-const maxBodyFileBytes = 16 << 20
 
 // service is an HTTP service of the user, as the flags of "run -url" describe it.
 type service struct {
@@ -90,7 +84,7 @@ func (s *service) prepare(flags command.Flags) error {
 func (s *service) prepareTemplates() (err error) {
 	body := s.body
 	if path, ok := strings.CutPrefix(body, "@"); ok {
-		if body, err = readBody(path); err != nil {
+		if body, err = readFlagFile("body", path); err != nil {
 			return err
 		}
 	}
@@ -101,9 +95,9 @@ func (s *service) prepareTemplates() (err error) {
 			headers = append(headers, header)
 			continue
 		}
-		text, err := setting.ReadFile(path)
+		text, err := readText("header", path)
 		if err != nil {
-			return fmt.Errorf("-header: %s: %w", path, err)
+			return err
 		}
 		headers = append(headers, strings.FieldsFunc(text, func(r rune) bool { return r == '\r' || r == '\n' })...)
 	}
@@ -127,37 +121,22 @@ func (s *service) prepareTLS() error {
 		return errors.New("-ca and -cert apply only to TLS: use a -url with https://")
 	}
 	if s.ca != "" {
-		roots, err := certs.LoadCAPool(s.ca)
+		roots, err := readAuthorities(s.ca)
 		if err != nil {
-			return fmt.Errorf("-ca: %w", err)
+			return err
 		}
 		s.tls.RootCAs = roots
 	}
 	if s.cert+s.certKey != "" {
-		certificate, err := certs.LoadKeyPair(s.cert, s.certKey)
-		if err != nil {
+		cert, certErr := readText("cert", s.cert)
+		key, keyErr := readText("cert-key", s.certKey)
+		certificate, err := tls.X509KeyPair([]byte(cert), []byte(key))
+		if err = cmp.Or(certErr, keyErr, err); err != nil {
 			return fmt.Errorf("load the client certificate: %w: set -cert and -cert-key to its PEM files", err)
 		}
 		s.tls.Certificates = []tls.Certificate{certificate}
 	}
 	return nil
-}
-
-// readBody returns the exact bytes of a file, because a body need not be text.
-func readBody(path string) (string, error) {
-	file, err := os.Open(path) //#nosec G304 -- the user chooses the file
-	if err != nil {
-		return "", fmt.Errorf("-body: %w", err)
-	}
-	defer func() { _ = file.Close() }()
-	content, err := io.ReadAll(io.LimitReader(file, maxBodyFileBytes+1))
-	if err != nil {
-		return "", fmt.Errorf("-body: %w", err)
-	}
-	if len(content) > maxBodyFileBytes {
-		return "", fmt.Errorf("-body: %s is too large: use at most %d MiB", path, maxBodyFileBytes>>20)
-	}
-	return string(content), nil
 }
 
 // connect opens and closes a connection to the server of a template. It sends no request, so the service receives only

@@ -189,7 +189,7 @@ func TestRunURL_RefusesBadInput(t *testing.T) {
 		"URL -timeout 0":                    "-timeout is 0",
 		"URL -body @absent":                 "-body: open absent",
 		"URL -ca run.go":                    "only to TLS",
-		"-url https://HOST -ca run.go":      "holds no certificate",
+		"-url https://HOST -ca run.go":      "has no certificate",
 		"-url https://HOST -cert-key a.pem": "set -cert and -cert-key",
 		"-url https://HOST":                 "check -url",
 	} {

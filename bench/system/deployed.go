@@ -3,21 +3,22 @@ package system
 import (
 	"context"
 	"fmt"
+	"os"
+	"strings"
 	"time"
 
 	"github.com/skshohagmiah/clusterkit/client"
 	"github.com/skshohagmiah/clusterkit/internal/lab/cluster"
 )
 
-// Deployed is a table of strings in a cluster that the harness has not started.
+// Deployed is a table of strings in a cluster that the harness has not started. Its credentials come from the
+// environment variables of the clusterkit command: CLUSTERKIT_TOKEN, CLUSTERKIT_CA, CLUSTERKIT_CERT and CLUSTERKIT_KEY.
 type Deployed struct {
 	// Deployment is nil. Only faults need its other methods, and the harness injects none into such a cluster.
 	cluster.Deployment
 	// Addrs holds the HTTP addresses of one or more nodes.
 	Addrs []string
 	Table string
-	// Token, and the files CA, Cert and Key, are the client's credentials. Each may be empty.
-	Token, CA, Cert, Key string
 	// TokenInClear allows sending the token to another machine without TLS.
 	TokenInClear bool
 }
@@ -32,9 +33,10 @@ func (d Deployed) System() cluster.System {
 
 // NewClient implements cluster.Deployment. It reads one key, so that a wrong address, table or token fails immediately.
 func (d Deployed) NewClient(ctx context.Context) (cluster.Client, error) {
-	options := []client.Option{client.WithAuthToken(d.Token)}
-	if d.CA != "" {
-		options = append(options, client.WithCertificates(d.CA, d.Cert, d.Key, ""))
+	options := []client.Option{client.WithAuthToken(variable("CLUSTERKIT_TOKEN"))}
+	if ca := variable("CLUSTERKIT_CA"); ca != "" {
+		cert, key := variable("CLUSTERKIT_CERT"), variable("CLUSTERKIT_KEY")
+		options = append(options, client.WithCertificates(ca, cert, key, ""))
 	}
 	if d.TokenInClear {
 		options = append(options, client.WithInsecureToken())
@@ -52,6 +54,8 @@ func (d Deployed) NewClient(ctx context.Context) (cluster.Client, error) {
 	}
 	return c, nil
 }
+
+func variable(name string) string { return strings.TrimSpace(os.Getenv(name)) }
 
 // Nodes implements cluster.Deployment.
 func (Deployed) Nodes() []*cluster.Node { return nil }

@@ -19,6 +19,8 @@ var unrelatedTags = map[string]string{
 	"Raft r":   "the same",
 	"HTTP h":   "the same",
 	"Build b":  "the same",
+
+	"HasLoopbackServer l": "the same",
 }
 
 // A tag keeps a format stable when its field is renamed, and then misleads the reader of a log or a file. So a key
