@@ -97,7 +97,7 @@ var leftovers = []struct {
 	problem string
 }{
 	{regexp.MustCompile(`^#|\s(#|;|//)`), "a comment, which only a shell removes: put that on a line of its own"},
-	{regexp.MustCompile(`\$[{(\w]|%[A-Za-z_]\w*%|^%\w/|\{\{`),
+	{regexp.MustCompile(`\$[{(\w]|%[A-Za-z_]\w{2,}%|^%\w/|\{\{`),
 		"a reference such as ${NAME}, which nothing has replaced: write the value itself"},
 	{regexp.MustCompile("^['`“‘]|['`”’]$|" + `"|[/,\s]'.*'|\\ `),
 		"quotes or escapes, which only a shell removes: write it without them"},

@@ -137,6 +137,7 @@ func TestVariable_KeepsOrdinaryValues(t *testing.T) {
 			"", "/data", "/home/o'brien/my data", "/mnt/c#/data", `C:\PROGRA~1\app`, `\\host\c$\data`, "/mnt/100%/data",
 			"//host/share",
 		},
+		"CLUSTERKIT_ADDR":     {"https://ann:caf%C3%A9@proxy:443"},
 		"JOIN_ADDR":           {"[fe80::1%eth0]:80,[fe80::2%eth0]:80", "a:1,\n b:2"},
 		"NODE_NAME":           {"Server #1", "Bob's box", "Rack #3 east", `the "big" one`},
 		"APP_BUILD":           {"build #123 (main)", "1.4.0~rc1"},
