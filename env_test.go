@@ -323,12 +323,13 @@ func TestDataDir_ChecksAVariableThatTheProgramHasRead(t *testing.T) {
 func TestOptionsFromEnv_LocatesASlipInTheRoles(t *testing.T) {
 	const token = "s3cret-0123456789abcdef"
 	for _, test := range []struct{ slip, want string }{
-		{`"grants": [{"table": "a", "write": true}], "grants": [{"table": "kv"}]}]`, `"grants" is repeated`},
-		{`"grants": [{"table": "a", "write": true}], "Grants": [{"table": "kv"}]}]`, `"Grants" is repeated`},
-		{`"grants": [{"table": "kv", "prefix": "a/", "prefix": ""}]}]`, `"prefix" is repeated`},
+		{`"grants": [{"table": "a", "write": true}], "grants": [{"table": "kv"}]}]`, "name is repeated"},
+		{`"grants": [{"table": "a", "write": true}], "Grants": [{"table": "kv"}]}]`, "name is repeated"},
+		{`"grants": [{"table": "kv", "prefix": "a/", "prefix": ""}]}]`, "name is repeated"},
 		{`"grants": [{"table": "kv", "prefx": "a/"}]}]`, "unknown: use those of clusterkit.Grant"},
 		{`"` + token + `": true}]`, "unknown: use those of clusterkit.ClientRole"},
 		{`"` + token + `": 1, "` + token + `": 2}]`, "unknown"},
+		{`"streams": [{"` + token + `": 1, "` + token + `": 2}]}]`, "name is repeated"},
 		{`"op_erate": true}]`, "unknown"},
 		{`"operate": "` + token + `"}]`, "use bool"},
 		{`"streams": "` + token + `"}]`, "use []string"},

@@ -252,7 +252,7 @@ func checkDataDir(dir string) error {
 	if entries, _ := os.ReadDir(dir); err != nil && len(entries) > 0 {
 		path, _ := filepath.Abs(dir)
 		return fmt.Errorf("%w; but %s already has this node's data, so first move its contents to the intended "+
-			"directory, and keep this container until then", err, path)
+			"directory, and keep this container until then; if the name is right, use a symbolic link to it", err, path)
 	}
 	return err
 }

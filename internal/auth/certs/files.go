@@ -12,6 +12,9 @@ import (
 	"github.com/skshohagmiah/clusterkit/internal/util/setting"
 )
 
+// otherKind matches the rest of a marker whose block has no certificate.
+const otherKind = `[\w ]*(?:KEY|CRL|REQUEST|PARAMETERS)-----`
+
 // pemPart finds whatever may be a certificate, because package pem silently skips what it cannot read. It matches:
 //
 //  1. as its group, a comment or a block of another kind;
@@ -19,9 +22,9 @@ import (
 //  3. a trace of one that a paste has damaged: a marker, the start of its body, PEM in base64, or U+2D2D, which is
 //     two dashes in UTF-8 that were appended to a file in UTF-16.
 var pemPart = regexp.MustCompile(`(?m)` +
-	`(^[ \t\x{FEFF}]*#[^\r\n]*|-----BEGIN [\w ]*(?:KEY|CRL|REQUEST|PARAMETERS)-----(?:-?[^-])*-----END[^-]*)` +
+	`(^[ \t\x{FEFF}]*#[^\r\n]*|-----BEGIN ` + otherKind + `(?:-?[^-])*-----END ` + otherKind + `)` +
 	`|^[ \t\x{FEFF}]*-----BEGIN CERTIFICATE-----[^-]*-----END CERTIFICATE-----` +
-	`|(?:BEGIN|END)\W(?:\w+ )?(?:CERTIFICATE|PKCS7)|\b(?:MI|LS0t)[\w+/]{40}|\x{2D2D}`)
+	`|\p{Pd}(?:BEGIN|END)\W(?:\w+ )?(?:CERTIFICATE|PKCS7)\p{Pd}|\b(?:MI|LS0t)[\w+/]{40}|\x{2D2D}`)
 
 // unindent removes the indentation and the byte order marks from each line of PEM.
 func unindent(text string) []byte { return []byte(strings.Join(setting.List(text), "\n")) }

@@ -81,14 +81,14 @@ var literals = map[string]*regexp.Regexp{
 	"ROLES": inJSON, "CLIENT_LIMITS": inJSON, "TOTAL_CLIENT_LIMITS": inJSON,
 }
 
-// inLabel matches a number sign or inner quotes in a name for people, such as: Server #1.
-var inLabel = regexp.MustCompile(`#\d|\s"[^"]*"|\s'[^']*'`)
+// inLabel matches a number sign, inner quotes or an apostrophe in a name for people, such as: Server #1.
+var inLabel = regexp.MustCompile(`#\d|\s"[^"]*"|\s'[^']*'|s'$`)
 
 // inToken matches the tilde with which a random token may start.
 var inToken = regexp.MustCompile(`^~[^/]`)
 
-// inJSON matches a string, such as a prefix of keys. It may have any character, but no "${".
-var inJSON = regexp.MustCompile(`[{\[,:]\s*"(\\.|[^"\\$]|\$+[^"\\${])*\$*"`)
+// inJSON matches a string, such as a prefix of keys. It may have any character, but no "${" or "$(".
+var inJSON = regexp.MustCompile(`[{\[,:]\s*"(\\.|[^"\\$]|\$+[^"\\${(])*\$*"`)
 
 // leftovers has the syntax that a shell or a template interprets, but that "docker run --env-file", systemd or
 // Kubernetes may pass on unchanged.
@@ -96,10 +96,10 @@ var leftovers = []struct {
 	pattern *regexp.Regexp
 	problem string
 }{
-	{regexp.MustCompile(`^#|\s(#|;|//)`), "a comment, which only a shell removes: put that on a line of its own"},
-	{regexp.MustCompile(`\$[{(\w]|%[A-Za-z_]\w{2,}%|^%\w/|\{\{`),
+	{regexp.MustCompile(`^#|\s(#|;|//)|;$`), "a comment, which only a shell removes: put that on a line of its own"},
+	{regexp.MustCompile(`\$[{(\w$]|%[A-Za-z_]\w{2,}%|(^|/)%\w(/|$)|\{\{`),
 		"a reference such as ${NAME}, which nothing has replaced: write the value itself"},
-	{regexp.MustCompile("^['`“‘]|['`”’]$|" + `"|[/,\s]'.*'|\\ `),
+	{regexp.MustCompile("^['`“‘„«]|['`”’]$|" + `"|[/,\s]'.*'|\\ | \\$`),
 		"quotes or escapes, which only a shell removes: write it without them"},
 	{regexp.MustCompile(`^~`), "a ~, which only a shell replaces: write the full path"},
 	{regexp.MustCompile(`^\s|\s$|\r/`), "space or a line break at one end: remove that"},
@@ -129,8 +129,8 @@ func ParseJSON[T any](text string) (value T, _ error) {
 	syntax, isSyntax := errors.AsType[*jsontext.SyntacticError](err)
 	meaning, isMeaning := errors.AsType[*json.SemanticError](err)
 	switch {
-	case isSyntax && errors.Is(err, jsontext.ErrDuplicateName): // It is no token, or its first use would have failed.
-		err = errorAt(syntax.ByteOffset, fmt.Sprintf("%q is repeated: keep one", syntax.JSONPointer.LastToken()))
+	case isSyntax && errors.Is(err, jsontext.ErrDuplicateName):
+		err = errorAt(syntax.ByteOffset, "this name is repeated in its object: keep one")
 	case isSyntax:
 		err = errorAt(syntax.ByteOffset, "the JSON is malformed: use UTF-8 and straight quotes, close each bracket, "+
 			"and remove any comment or last comma")

@@ -93,18 +93,18 @@ func TestVariable_RefusesWhatOnlyAShellReads(t *testing.T) {
 		"quotes": {
 			`"/s3cret"`, `'/s3cret'`, `""`, `"/s3cret"` + "\r", `“/s3cret”`, "`s3cret`", `"/s3cret`, `/s3cret"`,
 			`/mnt/"s3cret 1"/data`, `/mnt/'s3cret 1'/data`, `/s3cret\ 1`, `a,"s3cret",b`, `a,'s3cret',b`,
-			`["s3cret"]`, `'[{"name":"s3cret"}]'`, `a, 's3cret' ,b`,
+			`["s3cret"]`, `'[{"name":"s3cret"}]'`, `a, 's3cret' ,b`, `/s3cret \`, "„/s3cret“", "«/s3cret»",
 		},
 		"~": {"~", "~/s3cret", "~app/s3cret", "~app", `~\s3cret`, "~first.lastname@example.com/s3cret"},
 		"${NAME}": {
 			"${HOME}/s3cret", "/s3cret/$NODE_ID", "$s3cret", "s3cret-$(hostname)", "$(POD_IP):9001", "${A:-s3cret}",
 			`%APPDATA%\s3cret`, `$env:TEMP\s3cret`, `[{"prefix":"${TENANT}/s3cret"}]`, "{a}/$s3cret",
-			"$1/s3cret", "%h/s3cret", "{{ .Values.s3cret }}",
+			"$1/s3cret", "%h/s3cret", "/s3cret/%i", "/s3cret/$$", "{{ .Values.s3cret }}",
 		},
 		"comment": {
 			"/s3cret # the volume", "/s3cret\t#volume", "/s3cret #2", " # s3cret", "/s3cret #", `"/s3cret" # volume`,
 			`{"watches":5} # s3cret`, "a,\n# s3cret\nb", `/s3cret # a 12" disk`, "/s3cret ; the volume",
-			"/s3cret // the volume",
+			"/s3cret // the volume", "/s3cret;",
 		},
 	} {
 		for _, value := range values {
@@ -121,6 +121,7 @@ func TestVariable_ChecksWhatMayHaveOddCharactersToo(t *testing.T) {
 	for pair, want := range map[string]string{
 		"NODE_NAME=one # the first": "comment", `NODE_NAME="Server #1"`: "quotes", "APP_BUILD=build-$ID": "${NAME}",
 		"AUTH_TOKEN=~/secrets/auth-token": "~", `ROLES=[{"name": "a", "prefix": "${TENANT}/"}]`: "${NAME}",
+		`ROLES=[{"prefix": "$(TENANT)/"}]`: "${NAME}", "NODE_NAME='Chris'": "quotes",
 		`ROLES='[{"name": "a"}]'`: "quotes", `CLIENT_LIMITS={"watches": 5} # few`: "comment",
 	} {
 		name, value, _ := strings.Cut(pair, "=")
@@ -139,7 +140,7 @@ func TestVariable_KeepsOrdinaryValues(t *testing.T) {
 		},
 		"CLUSTERKIT_ADDR":     {"https://ann:caf%C3%A9@proxy:443"},
 		"JOIN_ADDR":           {"[fe80::1%eth0]:80,[fe80::2%eth0]:80", "a:1,\n b:2"},
-		"NODE_NAME":           {"Server #1", "Bob's box", "Rack #3 east", `the "big" one`},
+		"NODE_NAME":           {"Server #1", "Bob's box", "Rack #3 east", "Chris'", `the "big" one`},
 		"APP_BUILD":           {"build #123 (main)", "1.4.0~rc1"},
 		"AUTH_TOKEN":          {"~abcdefghijklmno", "~ab/cdefghijklmnopq+="},
 		"ROLES":               {`[{"name": "a", "grants": [{"table": "kv", "prefix": " $SYS/'a'/ # %b% \\ \"$"}]}]`, "[]"},
