@@ -352,6 +352,11 @@ func TestOptionsFromEnv_LocatesASlipInTheRoles(t *testing.T) {
 			}
 		}
 	}
+	for _, slip := range []string{`[{"name": "a" "operate": true}]`, `[{"name": "a}]`, `[] # none`} {
+		if _, err := optionsFrom(t, "ROLES="+slip); !strings.Contains(fmt.Sprint(err), "ROLES: line 1, column") {
+			t.Errorf("%s in the variable: got %v, want its column", slip, err)
+		}
+	}
 	o, err := optionsFrom(t, `ROLES=[{"Name": "app", "GRANTS": [{"Table": "kv"}], "tokens": null}]`)
 	if err != nil || o.Security.Roles[0].Grants[0].Table != "kv" {
 		t.Errorf("names in capitals: got %+v, %v", o.Security.Roles, err)

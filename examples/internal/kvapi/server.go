@@ -97,7 +97,7 @@ func isAllInterfaces(host string) bool { return host == "" || net.ParseIP(host).
 
 func splitAddr(addr string) (host string, port int, err error) {
 	host, text, _ := net.SplitHostPort(addr) // An error leaves text empty.
-	if port, _ = strconv.Atoi(text); port < 1 || port > 65535 || strings.Contains(host, "$") {
+	if port, _ = strconv.Atoi(text); port < 1 || port > 65535 || strings.ContainsAny(host, `$"'`) {
 		return host, 0, fmt.Errorf("%q is invalid: use host:port or :port, with a port from 1 to 65535", addr)
 	}
 	return host, port, nil

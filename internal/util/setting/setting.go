@@ -82,13 +82,14 @@ var literals = map[string]*regexp.Regexp{
 }
 
 // inLabel matches a number sign, inner quotes or an apostrophe in a name for people, such as: Server #1.
-var inLabel = regexp.MustCompile(`#\d|\s"[^"]*"|\s'[^']*'|s'$`)
+var inLabel = regexp.MustCompile(`#\d|\s"[^"$]*"|\s'[^'$]*'|s'$`)
 
 // inToken matches the tilde with which a random token may start.
 var inToken = regexp.MustCompile(`^~[^/]`)
 
-// inJSON matches a string, such as a prefix of keys. It may have any character, but no "${" or "$(".
-var inJSON = regexp.MustCompile(`[{\[,:]\s*"(\\.|[^"\\$]|\$+[^"\\${(])*\$*"`)
+// inJSON matches a document up to its first "${" or "$(". Its strings may have any other text, and ParseJSON reports
+// the remaining slips better.
+var inJSON = regexp.MustCompile(`^[\[{](?:[^$]|\$+[^${(])*`)
 
 // leftovers has the syntax that a shell or a template interprets, but that "docker run --env-file", systemd or
 // Kubernetes may pass on unchanged.
@@ -97,7 +98,7 @@ var leftovers = []struct {
 	problem string
 }{
 	{regexp.MustCompile(`^#|\s(#|;|//)|;$`), "a comment, which only a shell removes: put that on a line of its own"},
-	{regexp.MustCompile(`\$[{(\w$]|%[A-Za-z_]\w{2,}%|(^|/)%\w(/|$)|\{\{`),
+	{regexp.MustCompile(`\$[{(\w$]|%[A-Za-z_]\w{2,}%|(^|/)%\w(/|$|\w%)|\{\{`),
 		"a reference such as ${NAME}, which nothing has replaced: write the value itself"},
 	{regexp.MustCompile("^['`“‘„«]|['`”’]$|" + `"|[/,\s]'.*'|\\ | \\$`),
 		"quotes or escapes, which only a shell removes: write it without them"},

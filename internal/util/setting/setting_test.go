@@ -99,7 +99,8 @@ func TestVariable_RefusesWhatOnlyAShellReads(t *testing.T) {
 		"${NAME}": {
 			"${HOME}/s3cret", "/s3cret/$NODE_ID", "$s3cret", "s3cret-$(hostname)", "$(POD_IP):9001", "${A:-s3cret}",
 			`%APPDATA%\s3cret`, `$env:TEMP\s3cret`, `[{"prefix":"${TENANT}/s3cret"}]`, "{a}/$s3cret",
-			"$1/s3cret", "%h/s3cret", "/s3cret/%i", "/s3cret/$$", "{{ .Values.s3cret }}",
+			"$1/s3cret", "%h/s3cret", "/s3cret/%i",
+			"%CD%/s3cret", "/s3cret/$$", "{{ .Values.s3cret }}",
 		},
 		"comment": {
 			"/s3cret # the volume", "/s3cret\t#volume", "/s3cret #2", " # s3cret", "/s3cret #", `"/s3cret" # volume`,
@@ -122,7 +123,7 @@ func TestVariable_ChecksWhatMayHaveOddCharactersToo(t *testing.T) {
 		"NODE_NAME=one # the first": "comment", `NODE_NAME="Server #1"`: "quotes", "APP_BUILD=build-$ID": "${NAME}",
 		"AUTH_TOKEN=~/secrets/auth-token": "~", `ROLES=[{"name": "a", "prefix": "${TENANT}/"}]`: "${NAME}",
 		`ROLES=[{"prefix": "$(TENANT)/"}]`: "${NAME}", "NODE_NAME='Chris'": "quotes",
-		`ROLES='[{"name": "a"}]'`: "quotes", `CLIENT_LIMITS={"watches": 5} # few`: "comment",
+		`ROLES='[{"name": "a"}]'`: "quotes", `NODE_NAME=Server "${HOSTNAME}"`: "${NAME}",
 	} {
 		name, value, _ := strings.Cut(pair, "=")
 		t.Setenv(name, value)
@@ -143,7 +144,7 @@ func TestVariable_KeepsOrdinaryValues(t *testing.T) {
 		"NODE_NAME":           {"Server #1", "Bob's box", "Rack #3 east", "Chris'", `the "big" one`},
 		"APP_BUILD":           {"build #123 (main)", "1.4.0~rc1"},
 		"AUTH_TOKEN":          {"~abcdefghijklmno", "~ab/cdefghijklmnopq+="},
-		"ROLES":               {`[{"name": "a", "grants": [{"table": "kv", "prefix": " $SYS/'a'/ # %b% \\ \"$"}]}]`, "[]"},
+		"ROLES":               {`[{"name": "a", "grants": [{"table": "kv", "prefix": " $SYS/'a'/ # %b% \\ $\"$"}]}]`, "[]"},
 		"TOTAL_CLIENT_LIMITS": {"{\n  \"watches\": 5,\n  \"bytes\": 7\n}"},
 	} {
 		for _, want := range values {
