@@ -257,20 +257,17 @@ func (b *importBatch) resolve(key string, exists bool, stored []byte) (value []b
 // matcher returns a function that reports whether a value is the same as stored, which means that a listing shows them
 // alike. Their bytes may differ, because a codec may write a map in any order.
 func (t *Table) matcher(key string, stored []byte) func(encoded []byte) bool {
-	show := func(encoded []byte) *entryJSON {
-		return new(t.entryToJSON(context.Background(), &protocol.Record{Name: key, Value: encoded}, true))
-	}
-	var have *entryJSON
+	var have []byte
+	var haveShown shownValue
 	return func(encoded []byte) bool {
 		if bytes.Equal(encoded, stored) {
 			return true
 		}
-		if have == nil {
-			have = show(stored)
+		if have == nil && haveShown.err == nil {
+			have, haveShown = t.appendValue(nil, key, stored, false)
 		}
-		want := show(encoded)
-		return have.Error == nil && bytes.Equal(have.Value, want.Value) &&
-			bytes.Equal(have.ValueBase64, want.ValueBase64)
+		want, wantShown := t.appendValue(nil, key, encoded, false)
+		return haveShown.err == nil && bytes.Equal(have, want) && bytes.Equal(haveShown.exact, wantShown.exact)
 	}
 }
 

@@ -18,7 +18,7 @@ import (
 	"github.com/skshohagmiah/clusterkit/replica/tableapi"
 )
 
-// importLine is an entryJSON that an import has read.
+// importLine is an entry of a listing that an import has read.
 type importLine struct {
 	key string
 	// value is the JSON form of the value, and exact is the content of value_base64. At least one is not nil.

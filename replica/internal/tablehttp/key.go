@@ -150,7 +150,7 @@ func (t *Table) serveGet(w http.ResponseWriter, r *http.Request, key string, que
 	}
 	var body []byte
 	if query.Has("entry") {
-		body, err = json.Marshal(t.entryToJSON(r.Context(), &record, true))
+		body = t.appendEntry(r.Context(), nil, &record, true)
 	} else {
 		body, err = value.toJSON()
 	}

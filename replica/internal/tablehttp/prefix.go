@@ -14,9 +14,7 @@ import (
 	"strings"
 	"sync"
 	"time"
-	"unicode/utf8"
 
-	"github.com/skshohagmiah/clusterkit/internal/codec"
 	"github.com/skshohagmiah/clusterkit/replica/internal/policy"
 	"github.com/skshohagmiah/clusterkit/replica/internal/protocol"
 	"github.com/skshohagmiah/clusterkit/replica/internal/rawtable"
@@ -36,58 +34,6 @@ const (
 	// EventWriteTimeout ends a watch whose client has stopped reading.
 	EventWriteTimeout = time.Minute
 )
-
-// entryJSON is an entry in a listing or an event. Error replaces a value that cannot be shown.
-type entryJSON struct {
-	Key   string          `json:"key"`
-	Value json.RawMessage `json:"value,omitempty"`
-	// KeyBase64 and ValueBase64 are the exact bytes of a key or a string value that is not UTF-8.
-	KeyBase64   []byte `json:"key_base64,omitempty"`
-	ValueBase64 []byte `json:"value_base64,omitempty"`
-	// Text describes a value that has no JSON form. Only the node's own API sets it.
-	Text     string     `json:"text,omitempty"`
-	Revision uint64     `json:"revision,string"`
-	TTL      string     `json:"ttl,omitempty"`
-	Error    *errorJSON `json:"error,omitempty"`
-
-	// Only the node's own API sets the rest, for an import. Incomplete means that Value lacks some stored data.
-	// TTLSetting is the key's own TTL, for which a later update renews it.
-	Incomplete bool   `json:"incomplete,omitempty"`
-	TTLSetting string `json:"ttl_setting,omitempty"`
-}
-
-// entryToJSON converts a record with a name for the request of ctx.
-func (t *Table) entryToJSON(ctx context.Context, record *protocol.Record, withValue bool) entryJSON {
-	document := entryJSON{Key: record.Name, Revision: record.Revision}
-	if record.Exists {
-		document.TTL = formatTTL(record.Remaining)
-	}
-	if setting := record.TTLSetting(); setting > 0 && isNodeAPI(ctx) {
-		document.TTLSetting = formatTTL(setting)
-	}
-	if !utf8.ValidString(record.Name) {
-		document.KeyBase64 = []byte(record.Name)
-	}
-	if !withValue {
-		return document
-	}
-	value, err := t.decode(record.Name, true, record.Value)
-	if err == nil {
-		if text := value.asString(); !utf8.ValidString(text) {
-			document.ValueBase64 = []byte(text)
-		}
-		document.Value, err = value.toJSON()
-		document.Incomplete = err == nil && t.encodePlain == nil && isNodeAPI(ctx) && !value.isShownWhole()
-	}
-	if errors.Is(err, codec.ErrNoJSON) && isNodeAPI(ctx) {
-		document.Text = value.toText()
-	}
-	if err != nil {
-		_, described := describeError(err)
-		document.Error = &described
-	}
-	return document
-}
 
 // servePrefix serves the empty path.
 func (t *Table) servePrefix(w http.ResponseWriter, r *http.Request, query url.Values) error {
@@ -178,10 +124,7 @@ func (t *Table) serveList(w http.ResponseWriter, r *http.Request, query url.Valu
 			page.Cursor = pageCursor(&keys, lastKey)
 			break
 		}
-		document, err := json.Marshal(t.entryToJSON(r.Context(), record, !keys.KeysOnly))
-		if err != nil {
-			return err
-		}
+		document := t.appendEntry(r.Context(), nil, record, !keys.KeysOnly)
 		page.Entries = append(page.Entries, document)
 		size += len(document)
 		lastKey = record.Name
@@ -345,7 +288,7 @@ func (t *Table) formatEvent(ctx context.Context, event watch.Event, err error, m
 	var document any = struct{}{}
 	switch event.Kind {
 	case watch.Put, watch.Delete, watch.Expire:
-		document = t.entryToJSON(ctx, &event.Record, event.Kind == watch.Put)
+		document = json.RawMessage(t.appendEntry(ctx, nil, &event.Record, event.Kind == watch.Put))
 	case watch.Synced, watch.Resync:
 	default:
 		name = "failure" // EventSource uses "error" for its connection.

@@ -16,7 +16,10 @@ import (
 // Unless the values are strings or byte slices, it refers a PUT to declaringNodes.
 // db must be a result of rawtable.NewRemoteDB.
 func NewRecordedTable(db *rawtable.DB, record *topology.Table, declaringNodes []string) *Table {
-	raw := openRecorded(db, record)
+	return newRecordedTable(openRecorded(db, record), record, declaringNodes)
+}
+
+func newRecordedTable(raw *rawtable.Table, record *topology.Table, declaringNodes []string) *Table {
 	if typed, ok := codec.PlainForRecord[string](record.Format); ok {
 		return NewTable(raw, rawtable.Values[string]{Table: record.Name, Codec: typed})
 	}
@@ -63,6 +66,8 @@ type opaqueValue struct {
 
 func (v opaqueValue) toJSON() ([]byte, error) { return json.Marshal(append([]byte{}, v.stored...)) }
 
+func (v opaqueValue) appendJSON(b []byte) ([]byte, error) { return appendBase64(b, v.stored), nil }
+
 func (v opaqueValue) toText() string { return strconv.Quote(string(v.stored)) }
 
 func (opaqueValue) isShownWhole() bool { return true }
@@ -86,5 +91,10 @@ type recordedValue struct {
 }
 
 func (v recordedValue) toJSON() ([]byte, error) { return v.codec.ToJSON(v.stored) }
+
+func (v recordedValue) appendJSON(b []byte) ([]byte, error) {
+	document, err := v.toJSON()
+	return append(b, document...), err
+}
 
 func (v recordedValue) toText() string { return v.codec.ToText(v.stored) }

@@ -4,6 +4,7 @@ package tablehttp
 import (
 	"fmt"
 
+	"github.com/skshohagmiah/clusterkit/internal/codec"
 	"github.com/skshohagmiah/clusterkit/replica/internal/protocol"
 	"github.com/skshohagmiah/clusterkit/replica/internal/rawtable"
 )
@@ -12,6 +13,8 @@ import (
 type Table struct {
 	raw       *rawtable.Table
 	valueType string
+	// isRaw means that the values are strings or byte slices, whose stored form is their own bytes.
+	isRaw bool
 	// decode returns the value of a key, which may not exist.
 	decode func(key string, exists bool, stored []byte) (jsonValue, error)
 	// encodePlain returns the stored form of the string or byte slice with a content. It is nil for any other type.
@@ -29,7 +32,7 @@ func NewTable[V any](raw *rawtable.Table, values rawtable.Values[V]) *Table {
 		v.current = &current
 		return v, err
 	}
-	t := &Table{raw: raw, valueType: valueType[V](), decode: decode}
+	t := &Table{raw: raw, valueType: valueType[V](), isRaw: values.Codec.IsRaw(), decode: decode}
 	switch values := any(values).(type) {
 	case rawtable.Values[string]:
 		t.encodePlain = plainEncoder(values)
@@ -48,13 +51,15 @@ func plainEncoder[V string | []byte](values rawtable.Values[V]) func(string, []b
 	}
 }
 
+const valueTypeBytes = "bytes"
+
 // valueType tells a client that does not know V how to present its JSON form.
 func valueType[V any]() string {
 	switch any((*V)(nil)).(type) {
 	case *string:
 		return "string"
 	case *[]byte:
-		return "bytes"
+		return valueTypeBytes
 	}
 	return "json"
 }
@@ -64,6 +69,8 @@ type jsonValue interface {
 	// toJSON and toText are as in codec.Typed.
 	toJSON() ([]byte, error)
 	toText() string
+	// appendJSON appends the JSON form on one line, as json.Marshal would write it.
+	appendJSON(b []byte) ([]byte, error)
 	// isShownWhole reports whether the result of toJSON has all data of the value.
 	isShownWhole() bool
 	// asString returns the value if it is a string, and otherwise "".
@@ -81,6 +88,17 @@ type typedValue[V any] struct {
 }
 
 func (v *typedValue[V]) toJSON() ([]byte, error) { return v.values.Codec.ToJSON(*v.current) }
+
+func (v *typedValue[V]) appendJSON(b []byte) ([]byte, error) {
+	document, err := v.toJSON()
+	if err != nil {
+		return b, err
+	}
+	if v.values.Codec.Name() == codec.Protobuf.Name() {
+		return appendCompact(b, document)
+	}
+	return append(b, document...), nil
+}
 
 func (v *typedValue[V]) toText() string { return v.values.Codec.ToText(*v.current) }
 

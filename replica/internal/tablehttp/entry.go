@@ -1,0 +1,120 @@
+package tablehttp
+
+import (
+	"context"
+	"encoding/base64"
+	"encoding/json"
+	"errors"
+	"strconv"
+	"unicode/utf8"
+
+	"github.com/skshohagmiah/clusterkit/internal/codec"
+	"github.com/skshohagmiah/clusterkit/replica/internal/protocol"
+)
+
+// appendEntry appends the JSON object of a record with a name, for the request of ctx. It is the only encoder of the
+// schema Entry in http/openapi.yaml. The object has no line break. If the value cannot be shown, the object has the
+// member "error" instead.
+func (t *Table) appendEntry(ctx context.Context, b []byte, record *protocol.Record, withValue bool) []byte {
+	forNodeAPI := isNodeAPI(ctx)
+	b = appendString(append(b, `{"key":`...), record.Name)
+	var shown shownValue
+	if withValue {
+		b, shown = t.appendValue(b, record.Name, record.Value, forNodeAPI)
+	}
+	if !utf8.ValidString(record.Name) {
+		b = appendBase64(append(b, `,"key_base64":`...), []byte(record.Name))
+	}
+	if shown.exact != nil {
+		b = appendBase64(append(b, `,"value_base64":`...), shown.exact)
+	}
+	if shown.text != "" {
+		b = appendString(append(b, `,"text":`...), shown.text)
+	}
+	b = append(strconv.AppendUint(append(b, `,"revision":"`...), record.Revision, 10), '"')
+	if record.Exists && record.Remaining != 0 {
+		b = appendString(append(b, `,"ttl":`...), formatTTL(record.Remaining))
+	}
+	if shown.err != nil {
+		_, described := describeError(shown.err)
+		b = described.appendTo(append(b, `,"error":`...))
+	}
+	if shown.incomplete {
+		b = append(b, `,"incomplete":true`...)
+	}
+	if setting := record.TTLSetting(); setting > 0 && forNodeAPI {
+		b = appendString(append(b, `,"ttl_setting":`...), formatTTL(setting))
+	}
+	return append(b, '}')
+}
+
+// shownValue is what an entry says about a value besides its JSON form.
+type shownValue struct {
+	// exact has the bytes of a string that is not UTF-8.
+	exact []byte
+	// err is the reason why there is no JSON form.
+	err error
+
+	// Only the node's own API gets the rest. text describes a value that has no JSON form.
+	text string
+	// incomplete tells an import that the JSON form lacks some stored data.
+	incomplete bool
+}
+
+// appendValue appends a comma and the member "value", unless the value has no JSON form.
+func (t *Table) appendValue(b []byte, key string, stored []byte, forNodeAPI bool) (_ []byte, shown shownValue) {
+	const name = `,"value":`
+	if t.isRaw && t.valueType == valueTypeBytes {
+		return appendBase64(append(b, name...), stored), shown
+	}
+	if t.isRaw {
+		if !utf8.Valid(stored) {
+			shown.exact = stored
+		}
+		return appendString(append(b, name...), stored), shown
+	}
+	value, err := t.decode(key, true, stored)
+	if err != nil {
+		return b, shownValue{err: err}
+	}
+	if text := value.asString(); !utf8.ValidString(text) {
+		shown.exact = []byte(text)
+	}
+	extended, err := value.appendJSON(append(b, name...))
+	if err != nil {
+		shown.err = err
+		if forNodeAPI && errors.Is(err, codec.ErrNoJSON) {
+			shown.text = value.toText()
+		}
+		return b, shown
+	}
+	shown.incomplete = forNodeAPI && t.encodePlain == nil && !value.isShownWhole()
+	return extended, shown
+}
+
+// appendTo appends the JSON form of e.
+func (e errorJSON) appendTo(b []byte) []byte {
+	b = appendString(append(b, `{"code":`...), e.Code)
+	return append(appendString(append(b, `,"message":`...), e.Message), '}')
+}
+
+func appendBase64(b, content []byte) []byte {
+	return append(base64.StdEncoding.AppendEncode(append(b, '"'), content), '"')
+}
+
+// appendString appends what json.Marshal returns for a string.
+func appendString[S string | []byte](b []byte, text S) []byte {
+	for i := range len(text) {
+		if c := text[i]; c < ' ' || c > '~' || c == '"' || c == '\\' || c == '<' || c == '>' || c == '&' {
+			quoted, _ := json.Marshal(string(text)) // A string always has a JSON form.
+			return append(b, quoted...)
+		}
+	}
+	return append(append(append(b, '"'), text...), '"')
+}
+
+// appendCompact appends valid JSON as json.Marshal would write it.
+func appendCompact(b, document []byte) ([]byte, error) {
+	compact, err := json.Marshal(json.RawMessage(document))
+	return append(b, compact...), err
+}
