@@ -291,13 +291,46 @@ func (t *Typed[V]) mergeCustom(stored, known, updated []byte) ([]byte, error) {
 
 // ToJSON returns the JSON form of v. It returns ErrNoJSON if there is none, as for NaN or a map
 // with struct keys.
-func (t *Typed[V]) ToJSON(v V) (body []byte, err error) {
+func (t *Typed[V]) ToJSON(v V) ([]byte, error) { return t.AppendJSON(nil, v) }
+
+// AppendJSON appends the result of ToJSON to dst. It returns dst with an error.
+func (t *Typed[V]) AppendJSON(dst []byte, v V) ([]byte, error) {
+	switch v := any(&v).(type) {
+	case *[]byte:
+		return appendBase64(dst, *v), nil
+	case *string:
+		if b, ok := appendQuoted(dst, *v); ok {
+			return b, nil
+		}
+	}
+	body, err := t.marshalJSON(v)
+	if dst == nil {
+		return body, err
+	}
+	return append(dst, body...), err
+}
+
+// AppendStoredJSON is Decode followed by AppendJSON, with the errors of both. It is faster than those two calls.
+func (t *Typed[V]) AppendStoredJSON(dst, stored []byte) ([]byte, error) {
+	if t.IsRaw() {
+		if _, isBytes := any((*V)(nil)).(*[]byte); isBytes {
+			return appendBase64(dst, stored), nil
+		}
+		if b, ok := appendQuoted(dst, stored); ok {
+			return b, nil
+		}
+	}
+	v, err := t.Decode(stored)
+	if err != nil {
+		return dst, err
+	}
+	return t.AppendJSON(dst, v)
+}
+
+func (t *Typed[V]) marshalJSON(v V) (_ []byte, err error) {
 	defer classify(&err, ErrNoJSON)
 	if t.codec == (protoCodec{}) {
 		return protojson.Marshal(any(v).(proto.Message))
-	}
-	if data, ok := any(&v).(*[]byte); ok && *data == nil {
-		return []byte(`""`), nil
 	}
 	return json.Marshal(&v)
 }
