@@ -64,14 +64,13 @@ type shownValue struct {
 // appendValue appends a comma and the member "value", unless the value has no JSON form.
 func (t *Table) appendValue(b []byte, key string, stored []byte, forNodeAPI bool) (_ []byte, shown shownValue) {
 	const name = `,"value":`
-	if t.isRaw && t.valueType == valueTypeBytes {
-		return appendBase64(append(b, name...), stored), shown
-	}
-	if t.isRaw {
-		if !utf8.Valid(stored) {
-			shown.exact = stored
+	if t.appendStored != nil {
+		if extended, err := t.appendStored(append(b, name...), stored); err == nil {
+			if t.valueType == valueTypeString && !utf8.Valid(stored) {
+				shown.exact = stored
+			}
+			return extended, shown
 		}
-		return appendString(append(b, name...), stored), shown
 	}
 	value, err := t.decode(key, true, stored)
 	if err != nil {
@@ -103,10 +102,10 @@ func appendBase64(b, content []byte) []byte {
 }
 
 // appendString appends what json.Marshal returns for a string.
-func appendString[S string | []byte](b []byte, text S) []byte {
+func appendString(b []byte, text string) []byte {
 	for i := range len(text) {
 		if c := text[i]; c < ' ' || c > '~' || c == '"' || c == '\\' || c == '<' || c == '>' || c == '&' {
-			quoted, _ := json.Marshal(string(text)) // A string always has a JSON form.
+			quoted, _ := json.Marshal(text) // A string always has a JSON form.
 			return append(b, quoted...)
 		}
 	}

@@ -136,3 +136,9 @@ func checkEntries[V any](t *testing.T, name string, c codec.Codec, values *rapid
 		}
 	}))
 }
+
+func TestNewTable_AcceptsATableWithoutACodec(t *testing.T) {
+	if table := NewTable(nil, rawtable.Values[string]{}); table.valueType != "string" {
+		t.Errorf("got the type %q, want string", table.valueType)
+	}
+}

@@ -13,8 +13,9 @@ import (
 type Table struct {
 	raw       *rawtable.Table
 	valueType string
-	// isRaw means that the values are strings or byte slices, whose stored form is their own bytes.
-	isRaw bool
+	// appendStored appends the JSON form of a stored value, which is faster than decode. It is nil if entries need
+	// decode for every value.
+	appendStored func(b, stored []byte) ([]byte, error)
 	// decode returns the value of a key, which may not exist.
 	decode func(key string, exists bool, stored []byte) (jsonValue, error)
 	// encodePlain returns the stored form of the string or byte slice with a content. It is nil for any other type.
@@ -32,7 +33,10 @@ func NewTable[V any](raw *rawtable.Table, values rawtable.Values[V]) *Table {
 		v.current = &current
 		return v, err
 	}
-	t := &Table{raw: raw, valueType: valueType[V](), isRaw: values.Codec.IsRaw(), decode: decode}
+	t := &Table{raw: raw, valueType: valueType[V](), decode: decode}
+	if values.Codec != nil && values.Codec.IsRaw() { // An invalid table has no codec.
+		t.appendStored = values.Codec.AppendStoredJSON
+	}
 	switch values := any(values).(type) {
 	case rawtable.Values[string]:
 		t.encodePlain = plainEncoder(values)
@@ -51,15 +55,15 @@ func plainEncoder[V string | []byte](values rawtable.Values[V]) func(string, []b
 	}
 }
 
-const valueTypeBytes = "bytes"
+const valueTypeString = "string"
 
 // valueType tells a client that does not know V how to present its JSON form.
 func valueType[V any]() string {
 	switch any((*V)(nil)).(type) {
 	case *string:
-		return "string"
+		return valueTypeString
 	case *[]byte:
-		return valueTypeBytes
+		return "bytes"
 	}
 	return "json"
 }
@@ -90,14 +94,14 @@ type typedValue[V any] struct {
 func (v *typedValue[V]) toJSON() ([]byte, error) { return v.values.Codec.ToJSON(*v.current) }
 
 func (v *typedValue[V]) appendJSON(b []byte) ([]byte, error) {
+	if v.values.Codec.Name() != codec.Protobuf.Name() {
+		return v.values.Codec.AppendJSON(b, *v.current)
+	}
 	document, err := v.toJSON()
 	if err != nil {
 		return b, err
 	}
-	if v.values.Codec.Name() == codec.Protobuf.Name() {
-		return appendCompact(b, document)
-	}
-	return append(b, document...), nil
+	return appendCompact(b, document)
 }
 
 func (v *typedValue[V]) toText() string { return v.values.Codec.ToText(*v.current) }
