@@ -42,12 +42,13 @@ func (s *simulation) checkCachedRead(p *process, submitted *exchange) {
 }
 
 func TestHistories_ReadTheCache(t *testing.T) {
-	hits := 0
+	hits, manyKeyHits := 0, 0
 	runHistories(t, 10, func(s *simulation) {
 		s.randomHistory()
 		hits += s.cacheHits
+		manyKeyHits += s.manyKeyHits
 	})
-	if hits < 100 {
-		t.Errorf("ten histories have %d cached reads, want at least 100", hits)
+	if hits < 100 || manyKeyHits < 10 {
+		t.Errorf("ten histories have %d cached reads of one key and %d of many, want 100 and 10", hits, manyKeyHits)
 	}
 }

@@ -102,7 +102,11 @@ func (p *process) submit(x *exchange) {
 	x.deadline = s.now + x.Timeout
 	p.inFlight = append(p.inFlight, x)
 	s.checkCachedRead(p, x)
+	reads := p.engine.Tables.CompletedReads()
 	p.engine.Tables.Submit(&x.Operation)
+	if p.engine.Tables.CompletedReads() > reads && x.Remote && len(x.Response.Records) > 1 {
+		s.manyKeyHits++
+	}
 }
 
 func (p *process) respond(x *exchange) {
@@ -219,6 +223,7 @@ func (c *client) send(request *protocol.Request, x *exchange) protocol.Response 
 		p.must(err)
 	}
 	x.id = c.scheduled
+	x.Remote = x.id%2 == 0
 	x.Timeout = c.timeout
 	var response *protocol.Response
 	x.reply = func(r protocol.Response) {

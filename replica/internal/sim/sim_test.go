@@ -60,6 +60,8 @@ type simulation struct {
 	trace  io.Writer
 	// story is nil unless a script is running.
 	story *story
+	// manyKeyHits counts the remote reads of several keys that have needed no lookup.
+	manyKeyHits int
 	// cacheHits counts the successful calls of Evaluator.ReadCached.
 	cacheHits int
 	now       time.Duration

@@ -1,7 +1,9 @@
 package tablestate
 
 import (
+	"bytes"
 	"math"
+	"slices"
 	"time"
 
 	"github.com/skshohagmiah/clusterkit/replica/internal/format"
@@ -17,7 +19,7 @@ import (
 // Suppose a caller reads "alice" again and again:
 //
 //  1. The first read finds no row, and starts a lookup when storage has applied entry 900.
-//  2. The lookup ends at entry 903. It does not know which of 901 to 903 it has seen, so cacheKey adds the row only if
+//  2. The lookup ends at entry 903. It does not know which of 901 to 903 it has seen, so cacheKeys adds the row only if
 //     none of them changes "alice". The next reads complete within their input.
 //  3. Entry 950 changes "alice". applyToCache updates the row before the write is acknowledged.
 //
@@ -29,6 +31,9 @@ import (
 // A storage batch in flight is visible to lookups before the cache has it. A linearizable read must not return an
 // older state than such a lookup. During the batch, the primary therefore looks up the changed keys. Once a lookup
 // may have responded with a part of the batch, the primary also looks up all scans.
+//
+// A read of many keys is atomic. It takes the rows that the cache has, and looks up the other keys. If one of those rows
+// may have changed before that lookup, it looks up all keys instead.
 //
 // The cache never decides that a record has expired. A read of an overdue record waits for the entry that expires it.
 
@@ -110,25 +115,68 @@ func (e *Evaluator) cacheResult(l *lookup) {
 	if l.scan != nil {
 		l.partition.cacheRange(l.scan)
 	} else if l.keys.tooLarge == 0 {
-		e.cacheKey(l)
+		e.cacheKeys(l)
 	}
 	e.cache.Evict()
 }
 
-// cacheKey adds the record of a lookup of one key. The lookup does not know which of the recent entries it has seen,
-// so none of them may change the key.
-func (e *Evaluator) cacheKey(l *lookup) {
+// cacheKeys adds the records that a lookup has read from storage.
+//
+// The cache saves most of the time of a local read of one key, so one such read is enough to add a small record. It
+// saves a smaller part of the other reads, which only offer their records.
+func (e *Evaluator) cacheKeys(l *lookup) {
+	isSingleLocal := len(l.op.keys) == 1 && !l.op.Remote
+	for i, stored := range l.keys.records {
+		switch key := l.keys.keys[i]; {
+		case key == nil || l.mayHaveSeenChange(key):
+		case isSingleLocal && e.cache.IsSmall(stored.Value):
+			l.rows.Put(string(format.QualifiedNameOf(key)), stored, false)
+		default:
+			l.rows.Offer(format.QualifiedNameOf(key), stored)
+		}
+	}
+}
+
+// mayHaveSeenChange reports whether storage may have changed a key since the lookup started.
+func (l *lookup) mayHaveSeenChange(key []byte) bool {
 	p := l.partition
-	stored := l.keys.records[0]
-	name := string(format.QualifiedNameOf(l.keys.keys[0]))
-	lastVisible := p.Applied().Index
+	if l.primary != nil {
+		return l.primary != p.primary || p.mayShowChange(key, l.index)
+	}
+	isKey := func(changed []byte) bool { return bytes.Equal(changed, format.QualifiedNameOf(key)) }
+	return p.mayHaveChanged(l.index, p.lastVisible(), maxComparedBytes, isKey)
+}
+
+// lastVisible returns the last entry that a lookup may see.
+func (p *partition) lastVisible() uint64 {
 	if p.IsApplying() {
-		lastVisible = p.Applicable()
+		return p.Applicable()
 	}
-	isKey := func(changed []byte) bool { return string(changed) == name }
-	if e.cache.AcceptsValue(stored.Value) && !p.mayHaveChanged(l.index, lastVisible, maxComparedBytes, isKey) {
-		p.rows.Put(name, stored, false)
+	return p.Applied().Index
+}
+
+// mayShowChange reports whether the primary's storage may have a change of a key after an index, which must be the
+// applied one or be pinned.
+func (p *partition) mayShowChange(key []byte, after uint64) bool {
+	if p.lastVisible() <= after {
+		return false
 	}
+	change, _ := p.primary.overlay.get(key)
+	return change.index > after
+}
+
+// hasOutdatedHits reports whether the records from the cache may be older than those from storage.
+func (l *lookup) hasOutdatedHits() bool {
+	if l.keys.hits == 0 {
+		return false
+	}
+	p := l.partition
+	for i := range l.keys.records {
+		if l.keys.keys[i] == nil && p.mayShowChange(l.op.keys[i], l.index) {
+			return true
+		}
+	}
+	return l.rows != p.usableRows() || l.index < p.primary.lastClear
 }
 
 // mayRevealBatch reports whether the response to a lookup may show a change of the storage batch in flight. The
@@ -222,32 +270,29 @@ func (p *partition) mayHaveRevealedChange(read *protocol.CachedRead) bool {
 	return change.index > p.Applied().Index
 }
 
-// completeFromCache completes an OpGet or an OpGetStale of one key, and reports whether the cache had the answer.
-func (e *Evaluator) completeFromCache(op *Operation) bool {
-	p, request := op.partition, &op.Request
-	if r := p.cachedRow(request.Keys[0]); r != nil {
+// readCachedKeys returns the lookup for the first page of an OpGet or an OpGetStale, with the records that rows has.
+func (p *partition) readCachedKeys(rows *rowcache.Set, op *Operation) keyLookup {
+	l := newKeyLookup(op)
+	size := 0
+	for i, key := range op.keys {
+		r := rows.Get(format.QualifiedNameOf(key))
+		if r == nil || (op.Request.Op == protocol.OpGet && p.mayShowChange(key, p.Applied().Index)) {
+			continue
+		}
+		if l.hits == 0 {
+			l.keys = slices.Clone(op.keys)
+			l.records = make([]format.Record, len(op.keys))
+		}
 		r.Used = true
+		l.keys[i], l.records[i] = nil, r.Record
+		l.hits++
+		l.limitValue(&l.records[i])
+		if size += len(l.records[i].Value); size >= maxPageBytes {
+			l.keys, l.records = l.keys[:i+1], l.records[:i+1]
+			break
+		}
 	}
-	if op.PrimaryOnly && p.Applied().Index < p.LastIndex() {
-		return false // Response.ReadIndex must cover the writes to other keys that were acknowledged early.
-	}
-	read := protocol.CachedRead{
-		Key: request.Keys[0], Partition: request.Partition, PartitionCount: request.PartitionCount,
-		ValueLimit: request.ValueLimit, Stale: request.Op == protocol.OpGetStale, After: request.After,
-	}
-	cached, ok := e.ReadCached(&read, func() (_, _ time.Duration) { return e.clock.Monotonic(), e.wallTime })
-	if !ok {
-		return false
-	}
-	clock := p.Applied().Clock
-	if !read.Stale {
-		clock = p.primary.clock
-		op.Response.Revision = e.lastRevision(p.primary)
-	}
-	e.setReadPosition(op, p.Applied().Index, clock)
-	op.Response.Records = []protocol.Record{cached}
-	e.complete(op)
-	return true
+	return l
 }
 
 // readCachedPage fills a scan from the cache, and reports whether the cache had the whole page. In any case it

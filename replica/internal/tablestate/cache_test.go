@@ -33,8 +33,12 @@ func newCachingNode(t rapid.TB, cacheBytes int64) *cachingNode {
 
 func tableKey(name string) protocol.Key { return protocol.Key{Table: "t", Name: name} }
 
-func getRequest(name string) protocol.Request {
-	return protocol.Request{Op: protocol.OpGet, PartitionCount: 1, Keys: []protocol.Key{tableKey(name)}}
+func getRequest(names ...string) protocol.Request {
+	request := protocol.Request{Op: protocol.OpGet, PartitionCount: 1}
+	for _, name := range names {
+		request.Keys = append(request.Keys, tableKey(name))
+	}
+	return request
 }
 
 func scanRequest(r protocol.Range) protocol.Request {
@@ -104,6 +108,8 @@ type cacheMachine struct {
 	isWriting bool
 	// states has the values in storage after each batch, by index.
 	states map[uint64]map[string]string
+	// revealed is the newest state that the response to a read of keys has shown.
+	revealed uint64
 }
 
 func drawName(t *rapid.T, label string) string {
@@ -124,7 +130,26 @@ func (m *cacheMachine) scan(t *rapid.T) {
 }
 
 func (m *cacheMachine) get(t *rapid.T) {
-	m.Submit(&Operation{Request: getRequest(drawName(t, "name"))})
+	names := make([]string, rapid.IntRange(1, 4).Draw(t, "keys"))
+	for i := range names {
+		names[i] = drawName(t, "name")
+	}
+	m.Submit(&Operation{Request: getRequest(names...), Remote: rapid.Bool().Draw(t, "remote"), Context: m.revealed})
+}
+
+// checkGet requires one state that has all records of a response, and that no earlier response rules out.
+func (m *cacheMachine) checkGet(t *rapid.T, op *Operation) {
+	for index := op.Context.(uint64); index <= m.partitions[0].LastIndex(); index++ {
+		values, matches := m.states[index]
+		for i, key := range op.Request.Keys {
+			matches = matches && string(op.Response.Records[i].Value) == values[format.QualifiedName("t", key.Name)]
+		}
+		if matches {
+			m.revealed = max(m.revealed, index)
+			return
+		}
+	}
+	t.Fatalf("the read of %q has %+v, which is no state from %d on", op.Request.Keys, op.Response, op.Context)
 }
 
 func (m *cacheMachine) runLookups(*rapid.T) {
@@ -164,6 +189,7 @@ func TestRowCache_AgreesWithStorageInAnyOrderOfEvents(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		n := newCachingNode(t, rapid.SampledFrom([]int64{1 << 10, 2 << 10, 1 << 20}).Draw(t, "cacheBytes"))
 		m := &cacheMachine{cachingNode: n, states: make(map[uint64]map[string]string)}
+		m.states[m.partitions[0].Applied().Index] = nil
 		steps := []func(*rapid.T){m.write, m.stepStorage, m.scan, m.get, m.runLookups, m.reportLookups}
 		for range 300 {
 			m.Advance(m.now() + time.Millisecond)
@@ -173,6 +199,8 @@ func TestRowCache_AgreesWithStorageInAnyOrderOfEvents(t *testing.T) {
 			for _, op := range effects.Completed {
 				if op.Request.Op == protocol.OpScan {
 					checkPage(t, op, m.states[op.Response.ReadIndex])
+				} else if op.Request.Op == protocol.OpGet {
+					m.checkGet(t, op)
 				}
 			}
 			m.checkRows(m.states[m.partitions[0].Applied().Index])
@@ -372,7 +400,7 @@ func TestRowCache_ServesAScanWhileABatchIsInFlight(t *testing.T) {
 	checkPage(t, later, n.storedValues())
 }
 
-func TestRowCache_KeepsNeitherUnreadWritesNorRemoteReads(t *testing.T) {
+func TestRowCache_KeepsNeitherUnreadWritesNorSingleRemoteReads(t *testing.T) {
 	n := newCachingNode(t, 1<<20)
 	n.submit(scanRequest(protocol.Range{Limit: 1}))
 	for i := range 100 {
@@ -383,6 +411,75 @@ func TestRowCache_KeepsNeitherUnreadWritesNorRemoteReads(t *testing.T) {
 	n.checkRows(n.storedValues())
 	if rows := n.partitions[0].rows.Len(); rows > rowcache.MaxUnreadSplits+1 {
 		t.Errorf("the cache has %d rows", rows)
+	}
+}
+
+// read performs a remote read, and returns its response and the number of keys that it has looked up.
+func (n *cachingNode) read(request protocol.Request) (response protocol.Response, lookedUp int) {
+	op := &Operation{Request: request, Remote: true}
+	n.Submit(op)
+	for _, l := range n.TakeEffects().Lookups {
+		n.must(l.Run(n.disk.Store))
+		keys := &l.(*lookup).keys
+		lookedUp += len(keys.records) - keys.hits
+		n.LookupDone(l)
+	}
+	n.must(n.settle())
+	return op.Response, lookedUp
+}
+
+func TestRowCache_ServesRemoteKeysFromTheirThirdRead(t *testing.T) {
+	for _, size := range []int{10, 100 << 10} {
+		n, value := newCachingNode(t, 16<<20), strings.Repeat("v", size)
+		n.submit(n.setRequest("a", value))
+		for i, step := range []struct {
+			keys     string
+			lookedUp int
+		}{{"a b", 2}, {"a b", 2}, {"a b", 0}, {"a", 0}, {"a c b d", 2}, {"a c", 1}, {"a c b", 0}} {
+			response, lookedUp := n.read(getRequest(strings.Fields(step.keys)...))
+			if lookedUp != step.lookedUp || string(response.Records[0].Value) != value {
+				t.Errorf("read %d of %d bytes looks up %d keys, want %d", i, size, lookedUp, step.lookedUp)
+			}
+		}
+		n.submit(n.setRequest("a", value+"2"))
+		if response, _ := n.read(getRequest("a", "b")); string(response.Records[0].Value) != value+"2" {
+			t.Errorf("a read of %d bytes misses a write", size)
+		}
+	}
+}
+
+func TestRowCache_KeepsTheLimitsOfAResponse(t *testing.T) {
+	n := newCachingNode(t, 16<<20)
+	request := getRequest("a", "b", "c")
+	for _, key := range request.Keys {
+		n.submit(n.setRequest(key.Name, strings.Repeat("v", maxPageBytes/2)))
+	}
+	for i := range 3 {
+		if response, _ := n.read(request); len(response.Records) != 2 || !response.More {
+			t.Errorf("read %d has %d records and more=%v", i, len(response.Records), response.More)
+		}
+	}
+	request = getRequest("a")
+	request.ValueLimit = 1
+	if response, lookedUp := n.read(request); response.Status != protocol.StatusTooLarge || lookedUp > 0 {
+		t.Errorf("a cached value above the limit has the status %v after %d lookups", response.Status, lookedUp)
+	}
+}
+
+func TestRowCache_LeavesMostOfItsMemoryToTheBlockCacheDuringRemoteReads(t *testing.T) {
+	const limit, keys = 1 << 20, 10_000
+	n := newCachingNode(t, limit)
+	for i := range 3 * keys {
+		n.read(getRequest(fmt.Sprint(i % keys)))
+	}
+	if bytes := n.CachedBytes(); bytes > limit/20 {
+		t.Errorf("reads of too many keys have cached %d bytes", bytes)
+	}
+	for i := range 2 * keys {
+		n.read(getRequest(fmt.Sprint(i / 2)))
+	}
+	if _, lookedUp := n.read(getRequest(fmt.Sprint(keys - 1))); lookedUp > 0 || n.CachedBytes() > limit/3 {
+		t.Errorf("the last key needs %d lookups, and the cache has %d bytes", lookedUp, n.CachedBytes())
 	}
 }
 

@@ -39,8 +39,10 @@ type lookup struct {
 
 // keyLookup reads single records.
 type keyLookup struct {
-	// keys has nil elements for the records that are not needed.
+	// keys has nil elements for the records that are not needed, and for the hits, which the row cache has put into
+	// records.
 	keys [][]byte
+	hits int
 	span kv.Span
 	// withValues keeps the values, and ends the lookup after maxPageBytes.
 	withValues bool
@@ -67,8 +69,7 @@ func (l *lookup) read(store kv.Reader) error {
 		return kv.WithIterator(store, l.sweep.span, l.sweep.run)
 	case l.purge != nil:
 		return kv.WithIterator(store, l.purge.span, l.purge.run)
-	case l.keys.withValues && len(l.keys.keys) > 1:
-		// One iterator makes the reads atomic.
+	case l.keys.needsIterator():
 		return kv.WithIterator(store, l.keys.span, l.keys.runAtomically)
 	case l.keys.expectsAbsent:
 		dropAbsent(store, l.keys.keys)
@@ -84,6 +85,9 @@ func (l *lookup) IsLong() bool {
 	return l.scan != nil || l.sweep != nil || l.purge != nil
 }
 
+// needsIterator reports whether the lookup reads several values, which one iterator makes atomic.
+func (l *keyLookup) needsIterator() bool { return l.withValues && len(l.keys)-l.hits > 1 }
+
 func (l *keyLookup) runAtomically(iterator kv.Iterator) error {
 	return l.run(func(key []byte) ([]byte, bool, error) {
 		value, found := kv.SeekExact(iterator, key)
@@ -92,26 +96,24 @@ func (l *keyLookup) runAtomically(iterator kv.Iterator) error {
 }
 
 func (l *keyLookup) run(get func(key []byte) ([]byte, bool, error)) error {
-	l.records = make([]format.Record, len(l.keys))
+	if l.hits == 0 {
+		l.records = make([]format.Record, len(l.keys))
+	}
 	size := 0
 	for i, key := range l.keys {
-		if key == nil {
-			continue
+		if key != nil {
+			value, found, err := get(key)
+			if found && err == nil {
+				l.records[i], err = format.DecodeRecord(value)
+			}
+			if err != nil {
+				return err
+			}
+			if !l.withValues && key[format.OrdinalBytes] == format.KindData {
+				l.records[i].Value = nil
+			}
 		}
-		value, found, err := get(key)
-		if found && err == nil {
-			l.records[i], err = format.DecodeRecord(value)
-		}
-		if err != nil {
-			return err
-		}
-		if !l.withValues && key[format.OrdinalBytes] == format.KindData {
-			l.records[i].Value = nil
-		}
-		if l.valueLimit > 0 && len(l.records[i].Value) > l.valueLimit {
-			l.tooLarge = len(l.records[i].Value)
-			l.records[i].Value = nil
-		}
+		l.limitValue(&l.records[i])
 		size += len(l.records[i].Value)
 		if l.withValues && size >= maxPageBytes {
 			l.records = l.records[:i+1]
@@ -119,6 +121,14 @@ func (l *keyLookup) run(get func(key []byte) ([]byte, bool, error)) error {
 		}
 	}
 	return nil
+}
+
+// limitValue discards a value that exceeds valueLimit.
+func (l *keyLookup) limitValue(r *format.Record) {
+	if l.valueLimit > 0 && len(r.Value) > l.valueLimit {
+		l.tooLarge = len(r.Value)
+		r.Value = nil
+	}
 }
 
 func (p *partition) startLookup(l *lookup) {
@@ -172,10 +182,10 @@ func (e *Evaluator) finishLookup(l *lookup) {
 		e.finishScan(op, l)
 	case op.Request.Op == protocol.OpWatchKey:
 		e.finishKeyWatch(op, l)
-	case op.Request.Op == protocol.OpGetForUpdate || op.PrimaryOnly:
-		e.finishUncommittedRead(op, &l.keys)
+	case l.hasOutdatedHits():
+		p.startKeyLookup(op, newKeyLookup(op), nil)
 	default:
-		e.finishRead(op, l)
+		e.finishGet(op, l)
 	}
 	l.primary.overlay.unpin(l.index)
 	l.primary.overlay.prune(p.Applied().Index)

@@ -44,8 +44,8 @@ type Operation struct {
 	// ReadOnly means that the sender may write no key, so no attempt of its calls has an effect. The primary
 	// keeps no record of these attempts. The caller must have refused mutations and idempotency keys.
 	ReadOnly bool
-	// Remote means that the request has crossed the network, which costs more than a lookup of one key. Such a
-	// lookup does not add its record to the row cache, because the block cache holds more records in the same memory.
+	// Remote means that the request has crossed the network, which costs more than a lookup of one key. The row
+	// cache therefore takes its records only if they are read repeatedly.
 	Remote bool
 	// Response may point into log entries and the cache, so the driver must not modify its byte slices.
 	Response protocol.Response

@@ -9,23 +9,43 @@ import (
 	"github.com/skshohagmiah/clusterkit/replica/internal/format"
 	"github.com/skshohagmiah/clusterkit/replica/internal/protocol"
 	"github.com/skshohagmiah/clusterkit/replica/internal/replog"
+	"github.com/skshohagmiah/clusterkit/replica/internal/tablestate/rowcache"
 )
 
-// lookUpKeys reads the records of Request.Keys.
+// lookUpKeys reads the records of Request.Keys, from the row cache as far as possible.
 func (e *Evaluator) lookUpKeys(op *Operation) {
-	isGet := op.Request.Op == protocol.OpGet || op.Request.Op == protocol.OpGetStale
-	usesCache := isGet && len(op.keys) == 1
-	if usesCache && e.completeFromCache(op) {
+	p := op.partition
+	isStale := op.Request.Op == protocol.OpGetStale
+	// A stale read has no overlay, which hasOutdatedHits needs for many keys.
+	usesCache := (op.Request.Op == protocol.OpGet && len(op.keys) > 0) || (isStale && len(op.keys) == 1)
+	if !usesCache || p.usableRows() == nil {
+		p.startKeyLookup(op, newKeyLookup(op), nil)
 		return
 	}
-	l := &lookup{op: op, keys: keyLookup{keys: op.keys, withValues: true, valueLimit: op.Request.ValueLimit}}
-	if usesCache && !op.Remote {
-		l.rows = op.partition.usableRows()
+	keys := p.readCachedKeys(p.rows, op)
+	if keys.hits < len(keys.keys) {
+		p.startKeyLookup(op, keys, p.rows)
+		return
 	}
-	if len(op.keys) > 1 {
-		l.keys.span = e.node.Layout().Span(op.partition.Index())
+	// The caller has checked the lease during this input, so the cache has not changed since.
+	l := lookup{op: op, index: p.Applied().Index, keys: keys}
+	if isStale {
+		e.finishStaleRead(op, &l)
+	} else {
+		e.finishGet(op, &l)
 	}
-	op.partition.startLookup(l)
+}
+
+func newKeyLookup(op *Operation) keyLookup {
+	return keyLookup{keys: op.keys, withValues: true, valueLimit: op.Request.ValueLimit}
+}
+
+// startKeyLookup starts the lookup of a read. Its result goes to rows, unless that is nil.
+func (p *partition) startKeyLookup(op *Operation, keys keyLookup, rows *rowcache.Set) {
+	if keys.needsIterator() {
+		keys.span = p.evaluator.node.Layout().Span(p.Index())
+	}
+	p.startLookup(&lookup{op: op, keys: keys, rows: rows})
 }
 
 // setRecords puts the result of a read into the response.
@@ -43,6 +63,15 @@ func (e *Evaluator) setRecords(op *Operation, records []format.Record, readIndex
 func (e *Evaluator) setReadPosition(op *Operation, readIndex uint64, clock time.Duration) {
 	op.Response.ReadIndex = readIndex
 	op.Response.Clock = clock
+}
+
+// finishGet responds to an OpGet or an OpGetForUpdate.
+func (e *Evaluator) finishGet(op *Operation, l *lookup) {
+	if op.Request.Op == protocol.OpGetForUpdate || op.PrimaryOnly {
+		e.finishUncommittedRead(op, &l.keys)
+	} else {
+		e.finishRead(op, l)
+	}
 }
 
 // finishRead responds with committed records.

@@ -16,8 +16,9 @@ import (
 const (
 	// rowOverhead is about the memory of a row and of its entries in a Set, without its strings and its value.
 	rowOverhead = 176
-	// maxCachedValueBytes is the size of the largest value in the cache. Copying a larger one costs more than a lookup.
-	maxCachedValueBytes = 64 << 10
+	// maxSmallValueBytes is the size of the largest value that Put keeps. A larger one enters only through Offer,
+	// because it evicts many rows, and copying it from a write costs more than a lookup.
+	maxSmallValueBytes = 64 << 10
 	// maxSecondChances limits the rows that the eviction of one row skips.
 	maxSecondChances = 64
 	// MaxUnreadSplits is how often puts may divide a range that no scan uses. After that, a put shortens the range. One
@@ -57,11 +58,13 @@ type Cache struct {
 	queue Row
 	// discarded are the sets whose rows are still in the queue, although they no longer count.
 	discarded []*Set
+	offered   doorkeeper
 }
 
 // New returns an empty cache for limit bytes. With 0, the cache is disabled.
 func New(limit int64) *Cache {
-	c := &Cache{limit: limit}
+	offered := newDoorkeeper(min(limit/offeredShare, maxWindowBytes))
+	c := &Cache{limit: limit - offered.bytes(), offered: offered}
 	c.queue.older = &c.queue
 	c.queue.newer = &c.queue
 	return c
@@ -85,9 +88,11 @@ func (r *Row) dequeue() {
 }
 
 // Evict removes rows until the cache is within its limit.
-func (c *Cache) Evict() {
+func (c *Cache) Evict() { c.evictTo(c.limit) }
+
+func (c *Cache) evictTo(limit int64) {
 	skipped := 0
-	for c.bytes > c.limit {
+	for c.bytes > limit {
 		oldest := c.queue.newer
 		if oldest.set.isDiscarded {
 			oldest.set.unlink(oldest)
@@ -125,9 +130,9 @@ func (c *Cache) FreeDiscarded() {
 // HasRoom reports whether the cache can take more than a few rows without an eviction.
 func (c *Cache) HasRoom() bool { return c.bytes < c.limit-c.limit/64 }
 
-// AcceptsValue reports whether a value is small enough to be cached.
-func (c *Cache) AcceptsValue(value []byte) bool {
-	return int64(len(value)) <= min(maxCachedValueBytes, c.limit/8)
+// IsSmall reports whether Set.Put keeps a value.
+func (c *Cache) IsSmall(value []byte) bool {
+	return int64(len(value)) <= min(maxSmallValueBytes, c.limit/8)
 }
 
 // Set holds the cached rows of one partition. After a change, the caller must call Cache.Evict.
@@ -172,8 +177,12 @@ func (s *Set) Get(name []byte) *Row {
 	return r
 }
 
-// Put sets the record of a key, and returns its row. The set keeps the value.
+// Put sets the record of a key, and returns its row. The set keeps the value, if that is small.
 func (s *Set) Put(name string, current format.Record, valueOmitted bool) *Row {
+	return s.put(name, current, valueOmitted || !s.cache.IsSmall(current.Value))
+}
+
+func (s *Set) put(name string, current format.Record, valueOmitted bool) *Row {
 	r := s.byName[name]
 	if r == nil {
 		r = &Row{Name: name, set: s}
@@ -182,7 +191,7 @@ func (s *Set) Put(name string, current format.Record, valueOmitted bool) *Row {
 		s.cache.enqueue(r)
 	}
 	r.Record = current
-	r.ValueOmitted = valueOmitted || !s.cache.AcceptsValue(current.Value)
+	r.ValueOmitted = valueOmitted
 	if r.ValueOmitted {
 		r.Value = nil
 	}
@@ -315,7 +324,7 @@ func (s *Set) Apply(c format.Change) {
 		return
 	}
 	next := c.Record()
-	if s.cache.AcceptsValue(next.Value) {
+	if s.cache.IsSmall(next.Value) {
 		next.Value = bytes.Clone(next.Value) // The original would keep its whole entry in memory.
 	}
 	s.Put(r.Name, next, false)
