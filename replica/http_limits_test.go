@@ -123,12 +123,13 @@ func checkHTTPPages(t *testing.T, shop webShop) {
 		err := shop.orders.Set(t.Context(), fmt.Sprint("{l}", i), strings.Repeat("x", 1<<20))
 		expectTxnError(t, "Set", err, nil)
 	}
-	for query, want := range map[string]int{"{p}": 100, "{p}&limit=1": 1, "{p}&limit=1000": 1000, "{l}": 4} {
+	for query, want := range map[string]int{"{p}": 100, "{p}&limit=1": 1, "{p}&limit=1001": 1001, "{l}": 4} {
 		body := shop.do(t.Context(), "GET /orders/?prefix="+query, "").Body.String()
 		if got := strings.Count(body, `"key"`); got != want || !strings.Contains(body, `"cursor"`) {
 			t.Errorf("prefix=%s: got %d entries, want %d and a cursor", query, got, want)
 		}
 	}
+	shop.expect(t, 200, `"key":"{p}999"`, "GET /orders/?prefix={p}&limit=10000", "")
 	shop.expect(t, 400, "invalid_request", "DELETE /orders/?prefix={p}&limit=0", "")
 	shop.expect(t, 400, "invalid_request", "DELETE /orders/?prefix={p}&limit=100001", "")
 	shop.expect(t, 200, `"deleted":1}`, "DELETE /orders/?prefix={p}&limit=1", "")

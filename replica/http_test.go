@@ -215,7 +215,7 @@ func TestServeHTTP_RefusesBadRequestsWithoutEffect(t *testing.T) {
 		for _, line := range []string{
 			"PUT /orders/{a}?ttl=5", "PUT /orders/{a}?ttl=-1s", "PUT /orders/{a}?tll=1s", "DELETE /orders/",
 			"DELETE /orders/?all=false", "DELETE /orders/?all=true&prefix=x", "DELETE /orders/?all=true&prefix=%",
-			"GET /orders/?limit=0", "GET /orders/?limit=1001", "GET /orders/?cursor=!",
+			"GET /orders/?limit=0", "GET /orders/?limit=10001", "GET /orders/?cursor=!",
 			"GET /orders/?watch=true&cursor=x", "GET /orders/?reverse=false", "GET /orders/?prefix=a&after=b",
 			"GET /orders/?prefix=a&cursor=" + cursorAfter("b"), "GET /orders/?reverse=true&cursor=" + cursorAfter("b"),
 			"GET /orders/?watch=true&reverse=true", "GET /orders/?watch=true&after=a",

@@ -7,6 +7,7 @@ import (
 	"net/http"
 	"net/http/httptest"
 	"reflect"
+	"strings"
 	"testing"
 
 	"github.com/skshohagmiah/clusterkit/internal/topology"
@@ -26,6 +27,11 @@ func cursorWithWrites(partitions int, writes uint64) watch.Cursor {
 	return watch.NewCursor("c-1", protocol.Range{Table: "orders"}, offsets)
 }
 
+func idOf(cursor watch.Cursor, maxBytes int) string {
+	line := appendIDLine(nil, new(watch.CursorEncoder), cursor, maxBytes)
+	return strings.TrimSuffix(strings.TrimPrefix(string(line), "id: "), "\n")
+}
+
 func TestEventID_FitsInTheRequestThatResumes(t *testing.T) {
 	for _, test := range []struct {
 		partitions int
@@ -43,7 +49,7 @@ func TestEventID_FitsInTheRequestThatResumes(t *testing.T) {
 			ctx, limit = context.WithValue(ctx, nodeAPIKey{}, true), 16<<10
 		}
 		want := cursorWithWrites(test.partitions, test.writes)
-		id := eventID(want, maxEventIDBytes(httptest.NewRequestWithContext(ctx, http.MethodGet, "/", nil)))
+		id := idOf(want, maxEventIDBytes(httptest.NewRequestWithContext(ctx, http.MethodGet, "/", nil)))
 		if len(id) > limit || (id != resyncEventID) != test.resumes {
 			t.Errorf("%+v: got the ID %.20s with %d bytes", test, id, len(id))
 		}
@@ -52,8 +58,8 @@ func TestEventID_FitsInTheRequestThatResumes(t *testing.T) {
 			t.Errorf("%+v: the ID is not the cursor: %v", test, err)
 		}
 	}
-	tooMany := cursorWithWrites(topology.MaxPartitions+1, 0).CompressedString()
-	if err := new(watch.Cursor).UnmarshalText([]byte(tooMany)); !errors.Is(err, tableerr.ErrInvalid) {
+	tooMany := new(watch.CursorEncoder).AppendCompressedText(nil, cursorWithWrites(topology.MaxPartitions+1, 0))
+	if err := new(watch.Cursor).UnmarshalText(tooMany); !errors.Is(err, tableerr.ErrInvalid) {
 		t.Errorf("got %v for too many partitions, want ErrInvalid", err)
 	}
 }
