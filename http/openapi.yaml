@@ -514,7 +514,11 @@ paths:
     description: |
       The keys and values of a table, as JSON. It always needs credentials, even if other reads are open. The response
       header Value-Type is string, bytes (in base64) or json. A body has at most 8 MiB. An unknown or repeated parameter
-      or field is an error.
+      or field is an error, except that a GET may repeat key.
+
+      A call for many keys has up to 10,000 of them, and is not atomic. It refuses If-Match and If-None-Match. Its
+      response has "results", with one element for each distinct key, in the order of the request. The result of a key
+      that has failed has an error, and the response then has an error and its status too.
 
       An entry has a key, a value, a revision as a string, and a ttl such as "90s". A key or a string that is not UTF-8
       is also in key_base64 or value_base64. If JSON cannot show the value, the entry has a text or an error instead.
@@ -525,7 +529,8 @@ paths:
       json:"-", or else the stored bytes. It accepts a PUT only for strings and bytes.
     parameters:
       - {name: table, in: path, required: true, schema: {type: string}}
-      - {name: key, in: query, schema: {type: string}, description: Selects one key}
+      - {name: key, in: query, schema: {type: string}, description: Selects one key. It must not be empty}
+      - {name: many, in: query, schema: {const: true}, description: Makes a GET or a PUT a call for many keys}
       - name: If-Match
         in: header
         schema: {type: string}
@@ -545,9 +550,13 @@ paths:
         A listing is in key order. While the response has a cursor, repeat the request with it. A cursor from another
         prefix or order gets status 400.
 
+        With several keys, as in key=a&key=b, the response is that of a POST. With many=true, it is so for any number of
+        keys. The URL and the headers have at most 16 KiB.
+
         A watch of a prefix sends resync (drop your state), a put for each entry, and synced. Each change then follows as
-        put, delete or expire, and an error as failure. To resume, send the last id as Last-Event-ID or as cursor. If it
-        is too old, the stream starts with resync. Without a hash tag, a cursor grows by 5 to 12 bytes per partition, so
+        put, delete or expire, and an error as failure. To resume, send the last id as Last-Event-ID or as cursor. Of the
+        events that are sent together, only the last has an id. If an id is too old, the stream starts with resync.
+        Without a hash tag, a cursor grows by 5 to 12 bytes per partition, so
         give a proxy the same header limit as the server. A comment line comes every 15 s, and a client that stops
         reading for a minute is disconnected. A watch of one key has no cursors, and may skip all but the latest state.
       parameters:
@@ -560,26 +569,53 @@ paths:
           description: |
             List the keys that follow this one, in the order of the listing. A key that is not empty must start with
             the prefix, or the status is 400. A cursor continues the listing from a later key.
-        - {name: limit, in: query, schema: {type: integer, minimum: 1, maximum: 1000, default: 100}}
+        - {name: limit, in: query, schema: {type: integer, minimum: 1, maximum: 10000, default: 100}}
         - {name: cursor, in: query, schema: {type: string}}
         - {name: keys_only, in: query, schema: {const: true}}
         - {name: watch, in: query, schema: {const: true}}
       responses:
-        "200": {description: "A value, an entry, a page of entries or a stream of events", content: {application/json: {}, text/event-stream: {}}}
+        "200": {description: "A value, an entry, the results of many keys, a page of entries or a stream of events", content: {application/json: {}, text/event-stream: {}}}
         "304": {description: The key still has the ETag in If-None-Match}
+        default: {$ref: "#/components/responses/TableError"}
+    post:
+      security: [{token: []}]
+      summary: Read many keys
+      description: >
+        A key that the role may not read fails with denied. The values have at most 32 MiB, both as they are stored and
+        as entries. The keys that do not fit fail with too_large, and can be read with another request.
+      requestBody:
+        required: true
+        content: {application/json: {schema: {type: array, maxItems: 10000, items: {type: string, minLength: 1}}}}
+      responses:
+        "200":
+          description: Each result is the entry of a key, or says that the key is missing
+          content:
+            application/json:
+              example: {results: [{key: tea, value: 10, revision: "7"}, {key: milk, missing: true}]}
         default: {$ref: "#/components/responses/TableError"}
     put:
       security: [{token: []}]
-      summary: Write the value of a key, after checking it against the table's type
+      summary: Write the value of a key, or of many, after checking it against the table's type
       description: >
         It stores the body exactly, or fails. An omitted field gets its zero value. It never erases what a GET does not
         show, such as the fields of a newer program. Without ttl, the key keeps its own TTL setting.
         A float may have more digits than it needs, as 19.989999999999998 has for 19.99. A number without a point or an
         exponent may be an ID, so it is refused if a GET would show other digits.
+
+
+        Without the parameter key, the body is an object from keys to values, such as {"tea":10,"milk":3}, and each key is
+        written as by a PUT of its own. The outcome of a key is written, refused (it is unchanged) or unknown. The status
+        is 504 if any is unknown, and otherwise 409 if some keys are written and some refused. No key is written if the
+        role may not write one of them, if a name is empty or repeated, or if the request has an Idempotency-Key.
       parameters:
         - {name: ttl, in: query, schema: {type: string}, description: "A duration such as 90s, or 0 for no expiry"}
       requestBody: {required: true, content: {application/json: {}}}
       responses:
+        "200":
+          description: All of many keys are committed
+          content:
+            application/json:
+              example: {results: [{key: tea, outcome: written}, {key: milk, outcome: written}]}
         "204": {description: The value is committed}
         default: {$ref: "#/components/responses/TableError"}
     delete:
@@ -1058,6 +1094,7 @@ components:
         | 404 | `not_found` | The key does not exist. |
         | 405 | `method_not_allowed` | `Allow` lists the methods. |
         | 409 | `needs_type` | Only a node that declares the table can convert the value. |
+        | 409 | `partly_written` | A write of many keys has stored only some. Its results say which. |
         | 410 | `table_dropped` | An operator has dropped the table. |
         | 412 | `condition_failed` | A condition does not hold. |
         | 413 | `too_large` | A key, a value or the request exceeds a limit. |

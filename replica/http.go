@@ -15,7 +15,10 @@ import (
 // A PUT works like Update: it keeps the key's TTL setting and the fields that V lacks, and it
 // refuses to erase data that GET does not show. A field of V that the body omits becomes zero. The empty path lists,
 // watches or deletes the keys with a prefix. Status 504 means that the outcome is unknown, and any other error means
-// that the request had no effect.
+// that the request had no effect, except for the code partly_written.
+//
+// With the parameter many=true, the empty path reads or writes up to 10,000 keys, which the query or the body names.
+// Middleware that authorizes by the path must therefore treat the empty one as access to all keys.
 //
 // testdata/curl.txt shows each request. The parameters and error codes are those of /tables/{table}/keys in
 // http/openapi.yaml, except that the key is the path, and that an error is a plain {"code", "message"}. Percent-encode

@@ -31,7 +31,7 @@ func TestServeKeys_ServesTablesOnTheNodeAPI(t *testing.T) {
 		}
 		shop.expect(t, 200, `"key_base64":"YS8uLi//"`, "GET /tables/orders/keys?prefix=a", "")
 		shop.expect(t, 400, `{"error":{"code":"invalid_value"`, "PUT /tables/carts/keys?key=a", `{"itmes":[]}`)
-		shop.expect(t, 400, "empty or repeated", "DELETE /tables/carts/keys?key=&all=true", "")
+		shop.expect(t, 400, "a key is empty", "DELETE /tables/carts/keys?key=&all=true", "")
 		shop.expect(t, 404, "has no table", "GET /tables/nothing/keys?key=a", "")
 
 		// Only the node's API may show the fields that JSON omits.

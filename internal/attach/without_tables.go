@@ -26,6 +26,7 @@ func WithoutTables(h *ckhttp.Handler, node View) ckhttp.Extension {
 		refuse("GET", "/tables", ckhttp.PermRead),
 		refuse("GET", "/tables/{table}", ckhttp.PermData),
 		refuse("GET", "/tables/{table}/keys", ckhttp.PermData),
+		refuse("POST", "/tables/{table}/keys", ckhttp.PermData),
 		refuse("PUT", "/tables/{table}/keys", ckhttp.PermData),
 		refuse("DELETE", "/tables/{table}/keys", ckhttp.PermData),
 		refuse("POST", "/tables/{table}/copy", ckhttp.PermData),

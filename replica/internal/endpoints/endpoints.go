@@ -50,6 +50,7 @@ func Register(h *ckhttp.Handler, nodeID string, tables Tables) {
 		ckhttp.Get("/tables", ckhttp.PermRead, s.serveTables).Scanning(),
 		ckhttp.Get("/tables/{table}", ckhttp.PermData, s.serveTable).OnlyIf(seesTable).Scanning(),
 		s.keysEndpoint(http.MethodGet),
+		s.keysEndpoint(http.MethodPost),
 		s.keysEndpoint(http.MethodPut),
 		s.keysEndpoint(http.MethodDelete),
 		{ // The tables check the client's grants and the parameters, as for the keys.

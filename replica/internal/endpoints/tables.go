@@ -78,7 +78,7 @@ func (s server) serveKeys(w http.ResponseWriter, r *http.Request) error {
 	if r.URL.Query().Has("watch") {
 		return s.handler.ServeStream(w, r, serve)
 	}
-	if r.Method == http.MethodPut {
+	if r.Method == http.MethodPut || r.Method == http.MethodPost {
 		r.Body = ckhttp.LimitBody(w, r, maxValueBodyBytes)
 	}
 	return serve(w, r)
@@ -99,5 +99,5 @@ func (s server) serveImport(w http.ResponseWriter, r *http.Request) error {
 	return s.tables.ServeImport(w, r, r.PathValue("table"))
 }
 
-// maxValueBodyBytes limits the JSON form of a value. It equals the limit of package replica.
+// maxValueBodyBytes limits the JSON form of a value, or of many keys. It equals the limit of package replica.
 const maxValueBodyBytes = 8 << 20

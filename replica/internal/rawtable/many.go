@@ -54,11 +54,31 @@ func SetMany[V any](
 func GetMany[V any](
 	ctx context.Context, t *Table, keys []string, decode func(key string, stored []byte) (V, error),
 ) (_ map[string]V, err error) {
-	ctx, span := t.router.Tracer().StartCall(ctx, "GetMany", t.name)
-	defer span.End(&err)
 	if t.err != nil {
 		return nil, t.err
 	}
+	var mu sync.Mutex
+	values := make(map[string]V, len(keys))
+	err = t.ReadMany(ctx, keys, func(key string, record *protocol.Record) error {
+		value, err := decode(key, record.Value)
+		if err != nil {
+			return err
+		}
+		mu.Lock()
+		defer mu.Unlock()
+		values[key] = value
+		return nil
+	})
+	return values, err
+}
+
+// ReadMany is GetMany for a valid table, and calls found with each record that exists. The records have no names.
+// The error is a tableerr.KeyErrors.
+func (t *Table) ReadMany(
+	ctx context.Context, keys []string, found func(key string, record *protocol.Record) error,
+) (err error) {
+	ctx, span := t.router.Tracer().StartCall(ctx, "GetMany", t.name)
+	defer span.End(&err)
 	ctx, cancel := withDefaultTimeout(ctx, t.timeout)
 	defer cancel()
 	batch := router.NewBatch(t.router)
@@ -71,19 +91,12 @@ func GetMany[V any](
 		}
 		valid = append(valid, t.Key(key))
 	}
-	var mu sync.Mutex
-	values := make(map[string]V, len(keys))
 	batch.ReadKeys(ctx, valid, func(key string, record *protocol.Record) {
-		value, err := decode(key, record.Value)
-		if err != nil {
+		if err := found(key, record); err != nil {
 			batch.Fail(key, err)
-			return
 		}
-		mu.Lock()
-		defer mu.Unlock()
-		values[key] = value
 	})
-	return values, batch.Err()
+	return batch.Err()
 }
 
 // Scan returns the records of a range in its order, as Router.Scan does. It sets the table of the range.

@@ -10,7 +10,10 @@ import (
 	"github.com/skshohagmiah/clusterkit/replica/internal/tableerr"
 )
 
-var errMethodNotAllowed = errors.New("the method is not allowed")
+var (
+	errMethodNotAllowed = errors.New("the method is not allowed")
+	errPartlyWritten    = errors.New("only some keys were written")
+)
 
 // httpErrors maps errors to statuses and to codes, which are part of the interface. The first match applies.
 var httpErrors = []struct {
@@ -19,6 +22,7 @@ var httpErrors = []struct {
 	code   string
 }{
 	{tableerr.ErrUnknown, http.StatusGatewayTimeout, "unknown_outcome"},
+	{errPartlyWritten, http.StatusConflict, "partly_written"},
 	{tableerr.ErrFull, http.StatusInsufficientStorage, "full"},
 	{tableerr.ErrDamaged, http.StatusInternalServerError, "damaged"},
 	{tableerr.ErrOverloaded, http.StatusTooManyRequests, "overloaded"},

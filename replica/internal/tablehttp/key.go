@@ -47,7 +47,11 @@ func (t *Table) serve(w http.ResponseWriter, r *http.Request) error {
 	if err != nil {
 		return err
 	}
-	return t.serveKeyOrPrefix(w, r, keyOfPath(r.URL), query)
+	key := keyOfPath(r.URL)
+	if key == "" && query.Has("many") {
+		return t.serveMany(w, r, query)
+	}
+	return t.serveKeyOrPrefix(w, r, key, query)
 }
 
 // serveKeyOrPrefix serves a request for a key, or for the keys with a prefix if key is empty.
@@ -100,7 +104,7 @@ func parseQuery(r *http.Request) (url.Values, error) {
 }
 
 // switchParameters are either "true" or absent.
-var switchParameters = []string{"all", "entry", "keys_only", "overwrite", "reverse", "watch"}
+var switchParameters = []string{"all", "entry", "keys_only", "many", "overwrite", "reverse", "watch"}
 
 // checkParameters refuses unknown and repeated query parameters, so that a typo cannot change a request's meaning.
 func checkParameters(query url.Values, known ...string) error {

@@ -4,6 +4,8 @@ import (
 	"context"
 	"fmt"
 	"net/http"
+	"net/url"
+	"slices"
 
 	"github.com/skshohagmiah/clusterkit/replica/internal/tableerr"
 )
@@ -15,7 +17,7 @@ type nodeAPIKey struct{}
 // read the stored values, including the fields that their JSON form omits.
 func isNodeAPI(ctx context.Context) bool { return ctx.Value(nodeAPIKey{}) != nil }
 
-// ServeNodeAPI serves an authorized request to the node's own HTTP API. The parameter "key" names the key.
+// ServeNodeAPI serves an authorized request to the node's own HTTP API. The parameter "key" names a key.
 func (t *Table) ServeNodeAPI(w http.ResponseWriter, r *http.Request) {
 	if err := t.serveNodeAPI(w, t.beginNodeAPI(w, r)); err != nil {
 		WriteAPIError(w, err)
@@ -34,10 +36,27 @@ func (t *Table) serveNodeAPI(w http.ResponseWriter, r *http.Request) error {
 	if err != nil {
 		return err
 	}
-	key := query.Get("key")
-	if query.Has("key") && (key == "" || len(query["key"]) > 1) {
-		return fmt.Errorf("%w: the parameter key is empty or repeated: give one key", tableerr.ErrInvalid)
+	if slices.Contains(query["key"], "") {
+		return errEmptyKey
 	}
+	if isForMany(r.Method, query) {
+		return t.serveMany(w, r, query)
+	}
+	if len(query["key"]) > 1 {
+		return fmt.Errorf("%w: the parameter key is repeated: give one key", tableerr.ErrInvalid)
+	}
+	key := query.Get("key")
 	query.Del("key")
 	return t.serveKeyOrPrefix(w, r, key, query)
+}
+
+// isForMany reports whether a request to the node's own HTTP API is a call for many keys.
+func isForMany(method string, query url.Values) bool {
+	switch method {
+	case http.MethodGet, http.MethodHead:
+		return query.Has("many") || len(query["key"]) > 1
+	case http.MethodPut:
+		return query.Has("many") || !query.Has("key")
+	}
+	return method == http.MethodPost
 }

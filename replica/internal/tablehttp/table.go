@@ -55,6 +55,16 @@ func plainEncoder[V string | []byte](values rawtable.Values[V]) func(string, []b
 	}
 }
 
+// encodeJSON returns the stored form of a JSON document that replaces the value of a key, which may not exist. It has
+// all checks of a PUT. The result may share the memory of the document.
+func (t *Table) encodeJSON(key string, exists bool, stored, document []byte) ([]byte, error) {
+	current, err := t.decode(key, exists, stored)
+	if err != nil {
+		return nil, err
+	}
+	return current.replace(document)
+}
+
 const valueTypeString = "string"
 
 // valueType tells a client that does not know V how to present its JSON form.

@@ -1,0 +1,99 @@
+package tablehttp
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+	"net/http"
+	"net/url"
+
+	"github.com/skshohagmiah/clusterkit/replica/internal/policy"
+	"github.com/skshohagmiah/clusterkit/replica/internal/rawtable"
+	"github.com/skshohagmiah/clusterkit/replica/internal/tableerr"
+)
+
+// serveWriteMany has the effect of a PUT for each member of the object in the body.
+func (t *Table) serveWriteMany(
+	w http.ResponseWriter, r *http.Request, query url.Values, held *policy.Reservation,
+) error {
+	if err := checkParameters(query, "many", "ttl"); err != nil {
+		return err
+	}
+	if len(r.Header.Values("Idempotency-Key")) > 0 {
+		return fmt.Errorf("%w: a write of many keys has an Idempotency-Key: name one key, or use a transaction",
+			tableerr.ErrInvalid)
+	}
+	var options rawtable.WriteOptions
+	if query.Has("ttl") {
+		if err := setTTL(&options, query.Get("ttl")); err != nil {
+			return err
+		}
+	}
+	if options.Err != nil {
+		return options.Err
+	}
+	keys, documents, err := readKeys(w, r, '{', held)
+	if err != nil {
+		return err
+	}
+	if err := held.Grow(len(keys) * bytesPerKey); err != nil {
+		return err
+	}
+	failures := t.writeMany(r.Context(), keys, documents, options, held)
+	failure := summarize(keys, failures)
+	if failure != nil && len(failures) < len(keys) && !errors.Is(failure, tableerr.ErrUnknown) {
+		// The status of the key's own error would say that the request had no effect.
+		failure = fmt.Errorf("%w: %s", errPartlyWritten, failure.Error())
+	}
+	writeResults(w, r, appendOutcomes([]byte(resultsStart), keys, failures), failure)
+	return nil
+}
+
+// writeMany stores documents under distinct keys. It returns the errors of the keys that have failed.
+func (t *Table) writeMany(
+	ctx context.Context, keys []string, documents [][]byte, options rawtable.WriteOptions, held *policy.Reservation,
+) tableerr.KeyErrors {
+	failures := make(tableerr.KeyErrors)
+	valid := make([]string, 0, len(keys))
+	byKey := make(map[string][]byte, len(keys))
+	for i, key := range keys {
+		if err := tableerr.CheckKey(key); err != nil {
+			failures[key] = err
+		} else {
+			valid, byKey[key] = append(valid, key), documents[i]
+		}
+	}
+	err := t.raw.UpdateMany(ctx, valid, options, func(key string, exists bool, stored []byte) ([]byte, error) {
+		document := byKey[key]
+		encoded, err := t.encodeJSON(key, exists, stored, document)
+		if err != nil {
+			return nil, err
+		}
+		// The value may have fields that the document omits.
+		return encoded, held.Grow(max(len(encoded)-len(document), 0))
+	})
+	unwritten, _ := errors.AsType[tableerr.KeyErrors](err)
+	maps.Copy(failures, unwritten)
+	return failures
+}
+
+// appendOutcomes appends the result of each key.
+func appendOutcomes(b []byte, keys []string, failures tableerr.KeyErrors) []byte {
+	for i, key := range keys {
+		if i > 0 {
+			b = append(b, ',')
+		}
+		b = appendKey(b, key)
+		switch err := failures[key]; {
+		case err == nil:
+			b = append(b, `,"outcome":"written"`...)
+		case errors.Is(err, tableerr.ErrUnknown):
+			b = appendKeyError(append(b, `,"outcome":"unknown"`...), err)
+		default:
+			b = appendKeyError(append(b, `,"outcome":"refused"`...), err)
+		}
+		b = append(b, '}')
+	}
+	return b
+}
