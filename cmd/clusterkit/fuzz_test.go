@@ -64,7 +64,7 @@ func FuzzStream(f *testing.F) {
 	f.Fuzz(func(t *testing.T, b []byte) {
 		show := func() error {
 			printer := &changePrinter{out: io.Discard, now: func() time.Time { return time.Time{} }}
-			return adminclient.ReadEvents(bytes.NewReader(b), func() {}, printer.handleEvent)
+			return adminclient.ReadEvents(bytes.NewReader(b), printer.handleEvent)
 		}
 		if err := show(); err == nil {
 			t.Error("got nil at the end of the stream, want an error")

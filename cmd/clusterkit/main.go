@@ -9,6 +9,7 @@ import (
 	"os/signal"
 	"reflect"
 	"slices"
+	"strings"
 	"syscall"
 	"time"
 
@@ -146,7 +147,7 @@ func run(ctx context.Context, args []string, stdout, stderr io.Writer) (code int
 		return exitUsage
 	}
 	stderr = hideCredentials(stderr, args)
-	parser, err := newParser(stdout, stderr)
+	parser, err := newParser(stdout, stderr, withoutOtherCommands(args))
 	if err != nil {
 		panic(err) // a bug in the struct tags of cli, not a user error
 	}
@@ -176,8 +177,8 @@ func run(ctx context.Context, args []string, stdout, stderr io.Writer) (code int
 }
 
 // newParser returns the command-line parser. The parser panics with an exitPanic after --help and --version.
-func newParser(stdout, stderr io.Writer) (*kong.Kong, error) {
-	return kong.New(&cli{},
+func newParser(stdout, stderr io.Writer, options ...kong.Option) (*kong.Kong, error) {
+	return kong.New(&cli{}, append(options,
 		kong.Name("clusterkit"),
 		kong.Description("Administer a ClusterKit cluster: show and change its state and its tables, "+
 			"issue certificates, and recover from a lost quorum."),
@@ -188,7 +189,38 @@ func newParser(stdout, stderr io.Writer) (*kong.Kong, error) {
 		kong.TypeMapper(reflect.TypeFor[time.Duration](), kong.MapperFunc(decodeDuration)),
 		kong.KindMapper(reflect.String, kong.MapperFunc(decodeExactString)),
 		kong.NamedMapper("list", kong.MapperFunc(decodeList)),
-	)
+	)...)
+}
+
+// withoutOtherCommands makes the parser skip the commands that the leading words of args rule out. Building all
+// commands takes longer than most requests to a node.
+func withoutOtherCommands(args []string) kong.Option {
+	var others []string
+	group := reflect.TypeFor[cli]()
+	for _, word := range args {
+		commands := commandsOf(group)
+		i := slices.IndexFunc(commands, func(c reflect.StructField) bool { return strings.ToLower(c.Name) == word })
+		if i < 0 {
+			break
+		}
+		for _, other := range slices.Concat(commands[:i], commands[i+1:]) {
+			others = append(others, group.Name()+`\.`+other.Name)
+		}
+		group = commands[i].Type
+	}
+	return kong.IgnoreFields("^(" + strings.Join(others, "|") + ")$")
+}
+
+// commandsOf returns the fields of a struct that are its subcommands.
+func commandsOf(group reflect.Type) (commands []reflect.StructField) {
+	for field := range group.Fields() {
+		if _, ok := field.Tag.Lookup("cmd"); ok {
+			commands = append(commands, field)
+		} else if _, ok := field.Tag.Lookup("embed"); ok {
+			commands = append(commands, commandsOf(field.Type)...)
+		}
+	}
+	return commands
 }
 
 // versionLine is the output of "clusterkit version" and "clusterkit --version".

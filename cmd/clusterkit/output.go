@@ -1,6 +1,7 @@
 package main
 
 import (
+	"encoding/binary"
 	"encoding/json"
 	"fmt"
 	"io"
@@ -54,35 +55,65 @@ func printJSON(out io.Writer, v any) error {
 	if err != nil {
 		return err
 	}
-	_, err = out.Write(append(escapeJSON(b), '\n'))
+	_, err = out.Write(append(appendEscapedJSON(nil, b), '\n'))
 	return err
 }
 
 // printJSONLine is like printJSON, but prints v on one line.
 func printJSONLine(out io.Writer, v any) error {
-	b, err := json.Marshal(v)
-	if err != nil {
-		return err
+	line, err := appendJSONLine(nil, v)
+	if err == nil {
+		_, err = out.Write(line)
 	}
-	_, err = out.Write(append(escapeJSON(b), '\n'))
 	return err
 }
 
-// escapeJSON escapes the non-printable characters of a JSON document, except for its line breaks.
-func escapeJSON(b []byte) []byte {
-	text := make([]byte, 0, len(b)+1)
-	for _, r := range string(b) {
+// appendJSONLine appends what printJSONLine prints.
+func appendJSONLine(b []byte, v any) ([]byte, error) {
+	document, err := json.Marshal(v)
+	if err != nil {
+		return b, err
+	}
+	return append(appendEscapedJSON(b, document), '\n'), nil
+}
+
+// appendEscapedJSON appends a JSON document, and escapes its non-printable characters, except for line breaks.
+func appendEscapedJSON(b, document []byte) []byte {
+	for {
+		plain := printableASCIILength(document)
+		b = append(b, document[:plain]...)
+		if plain == len(document) {
+			return b
+		}
+		r, size := utf8.DecodeRune(document[plain:])
+		document = document[plain+size:]
 		switch {
 		case r == '\n' || strconv.IsPrint(r):
-			text = utf8.AppendRune(text, r)
+			b = utf8.AppendRune(b, r)
 		case r > 0xffff: // JSON escapes such a rune as a UTF-16 surrogate pair
 			high, low := utf16.EncodeRune(r)
-			text = fmt.Appendf(text, `\u%04x\u%04x`, high, low)
+			b = fmt.Appendf(b, `\u%04x\u%04x`, high, low)
 		default:
-			text = fmt.Appendf(text, `\u%04x`, r)
+			b = fmt.Appendf(b, `\u%04x`, r)
 		}
 	}
-	return text
+}
+
+// printableASCIILength returns the length of the longest prefix of text that has only the characters from ' ' to '~'.
+func printableASCIILength(text []byte) int {
+	const eachByte = 0x0101010101010101
+	n := 0
+	for ; n+8 <= len(text); n += 8 {
+		// The first byte outside that range sets its high bit in one of the three terms.
+		word := binary.LittleEndian.Uint64(text[n:])
+		if (word|(word-' '*eachByte)|(word+eachByte))&(0x80*eachByte) != 0 {
+			break
+		}
+	}
+	for n < len(text) && text[n] >= ' ' && text[n] <= '~' {
+		n++
+	}
+	return n
 }
 
 // formatCount returns a number that is not negative with thousands separators.

@@ -18,8 +18,6 @@ const (
 	// tableTimeout limits one request to a table. It is longer than the node's write timeout, so that the node's
 	// own error arrives first.
 	tableTimeout = 35 * time.Second
-	// scanPageKeys is the largest page that a node returns.
-	scanPageKeys = 1000
 	// deletePageKeys is small enough for several progress reports per second.
 	deletePageKeys = 4096
 )
@@ -66,6 +64,19 @@ func (c *tableClient) keysURL(query url.Values) *url.URL {
 func (c *tableClient) call(
 	ctx context.Context, method string, query url.Values, body []byte, header http.Header, result any,
 ) (valueType, error) {
+	return c.exchange(ctx, method, query, body, header, func(resp *http.Response) error {
+		if result == nil {
+			return resp.Body.Close()
+		}
+		return adminclient.DecodeResponse(resp, result)
+	})
+}
+
+// exchange is call with a function that reads and closes a successful response.
+func (c *tableClient) exchange(
+	ctx context.Context, method string, query url.Values, body []byte, header http.Header,
+	read func(*http.Response) error,
+) (valueType, error) {
 	ctx, cancel := context.WithTimeout(ctx, tableTimeout)
 	defer cancel()
 	api := c.connect()
@@ -81,10 +92,7 @@ func (c *tableClient) call(
 		_ = resp.Body.Close() // the body is of no use
 		return "", adminclient.NotAPIError(resp.Request.URL, "no Value-Type header")
 	}
-	if result == nil {
-		return valueTypeOf(resp.Header), resp.Body.Close()
-	}
-	return valueTypeOf(resp.Header), adminclient.DecodeResponse(resp, result)
+	return valueTypeOf(resp.Header), read(resp)
 }
 
 // getEntry reads one key. It returns a nil entry if the table exists but the key does not.
@@ -148,83 +156,6 @@ func (c *tableGetCmd) Run(e *env) error {
 		return entry.writeRaw(e.stdout, kind)
 	}
 	return entry.printValue(e.stdout, kind)
-}
-
-// tableScanCmd prints the entries of a table.
-type tableScanCmd struct {
-	tableClient
-	Prefix   string `help:"Print only the keys with this prefix."`
-	After    string `placeholder:"KEY" help:"Begin after this key, which must have the prefix."`
-	Reverse  bool   `help:"Begin with the greatest key, and go down."`
-	Limit    uint   `placeholder:"N" help:"Stop after N keys. Default: no limit."`
-	KeysOnly bool   `help:"Do not fetch the values."`
-}
-
-// Help implements kong.HelpProvider.
-func (*tableScanCmd) Help() string {
-	return "Each line has a key, a tab and the value. With -o json, each line is a JSON object. A scan is not a " +
-		"snapshot: a key that exists during the whole scan appears exactly once."
-}
-
-// Run prints one page after another.
-func (c *tableScanCmd) Run(e *env) error {
-	progress := e.startProgress()
-	defer progress.clear()
-	query := url.Values{"prefix": {c.Prefix}}
-	if c.After != "" {
-		query.Set("after", c.After)
-	}
-	if c.Reverse {
-		query.Set("reverse", "true")
-	}
-	if c.KeysOnly {
-		query.Set("keys_only", "true")
-	}
-	var printed uint
-	for {
-		pageKeys := uint(scanPageKeys)
-		if c.Limit > 0 {
-			pageKeys = min(pageKeys, c.Limit-printed)
-		}
-		query.Set("limit", fmt.Sprint(pageKeys))
-		var page struct {
-			Entries []tableEntry `json:"entries"`
-			Cursor  string       `json:"cursor"`
-		}
-		kind, err := c.call(e.ctx, http.MethodGet, query, nil, nil, &page)
-		if err != nil {
-			return err
-		}
-		if err := c.printPage(e, page.Entries, kind); err != nil {
-			return err
-		}
-		printed += uint(len(page.Entries))
-		if page.Cursor == "" || (c.Limit > 0 && printed >= c.Limit) {
-			return nil
-		}
-		if !isTerminal(e.stdout) { // Otherwise the entries show the progress.
-			progress.update("scanned %s", formatKeyCount(int(printed))) //#nosec G115 -- far below 2^63
-		}
-		query.Set("cursor", page.Cursor)
-	}
-}
-
-func (c *tableScanCmd) printPage(e *env, entries []tableEntry, kind valueType) error {
-	var out bytes.Buffer
-	for _, entry := range entries {
-		switch {
-		case c.wantsJSON():
-			if err := printJSONLine(&out, entry); err != nil {
-				return err
-			}
-		case c.KeysOnly:
-			safePrintf(&out, "%s\n", entry.formatKey())
-		default:
-			safePrintf(&out, "%s\t%s\n", entry.formatKey(), entry.formatValue(kind))
-		}
-	}
-	_, err := out.WriteTo(e.stdout)
-	return err
 }
 
 // tableDeleteCmd deletes one key or many.

@@ -4,6 +4,8 @@ import (
 	"bytes"
 	"encoding/hex"
 	"encoding/json"
+	"encoding/json/jsontext"
+	jsonv2 "encoding/json/v2"
 	"errors"
 	"fmt"
 	"io"
@@ -44,44 +46,57 @@ type tableEntry struct {
 	TTLSetting string `json:"ttl_setting,omitempty"`
 }
 
+// entryOptions make jsonv2 accept the values that encoding/json does. Unlike that, it reads its input only once.
+var entryOptions = jsonv2.JoinOptions(jsontext.AllowDuplicateNames(true), jsontext.AllowInvalidUTF8(true))
+
 // content returns the exact bytes of a string or []byte value. It returns false for any other value.
 func (e *tableEntry) content(kind valueType) (content []byte, ok bool) {
 	switch {
 	case e.ValueBase64 != nil:
 		return e.ValueBase64, true
 	case kind == typeBytes:
-		err := json.Unmarshal(e.Value, &content)
-		return content, err == nil
+		var decoded []byte
+		err := jsonv2.Unmarshal(e.Value, &decoded, entryOptions)
+		return decoded, err == nil
+	case kind == typeString && isVerbatimString(e.Value):
+		return e.Value[1 : len(e.Value)-1], true
 	case kind == typeString:
 		var text string
-		err := json.Unmarshal(e.Value, &text)
+		err := jsonv2.Unmarshal(e.Value, &text, entryOptions)
 		return []byte(text), err == nil
 	}
 	return nil, false
 }
 
-// formatKey returns the key for a line of output.
-func (e *tableEntry) formatKey() string {
-	if e.KeyBase64 != nil {
-		return quoteIfNeeded(string(e.KeyBase64))
-	}
-	return quoteIfNeeded(e.Key)
+// isVerbatimString reports whether valid JSON is a string whose content is the text between its quotes.
+func isVerbatimString(value []byte) bool {
+	return bytes.HasPrefix(value, []byte(`"`)) && bytes.IndexByte(value, '\\') < 0 && utf8.Valid(value)
 }
 
-// formatValue returns the value for a line of output.
-func (e *tableEntry) formatValue(kind valueType) string {
+// appendKey appends the key to a line of output.
+func (e *tableEntry) appendKey(b []byte) []byte {
+	if e.KeyBase64 != nil {
+		return appendQuotedIfNeeded(b, e.KeyBase64)
+	}
+	return appendQuotedIfNeeded(b, []byte(e.Key))
+}
+
+// appendValue appends the value to a line of output.
+func (e *tableEntry) appendValue(b []byte, kind valueType) []byte {
 	content, ok := e.content(kind)
 	switch {
 	case ok && kind == typeBytes && !isText(content):
-		return "0x" + hex.EncodeToString(content)
+		return hex.AppendEncode(append(b, "0x"...), content)
 	case ok:
-		return quoteIfNeeded(string(content))
+		return appendQuotedIfNeeded(b, content)
 	case e.Text != "":
-		return e.Text
+		return append(b, textcheck.Escape(e.Text)...)
 	case e.Error != nil:
-		return fmt.Sprintf("(unreadable: %s)", e.Error.Message)
+		return fmt.Appendf(b, "(unreadable: %s)", textcheck.Escape(e.Error.Message))
+	case bytes.IndexByte(e.Value, '\n') >= 0:
+		return append(b, textcheck.Escape(string(appendEscapedJSON(nil, e.Value)))...)
 	}
-	return string(escapeJSON(e.Value))
+	return appendEscapedJSON(b, e.Value)
 }
 
 // printValue prints the value for a person, on as many lines as it needs.
@@ -119,15 +134,16 @@ func (e *tableEntry) writeRaw(out io.Writer, kind valueType) error {
 
 // isText reports whether b is UTF-8 with only printable characters and common white space.
 func isText(b []byte) bool {
-	return utf8.Valid(b) && !bytes.ContainsFunc(b, func(r rune) bool {
+	return utf8.Valid(b) && !bytes.ContainsFunc(b[printableASCIILength(b):], func(r rune) bool {
 		return !strconv.IsPrint(r) && !strings.ContainsRune("\t\r\n", r)
 	})
 }
 
-// quoteIfNeeded returns s as a Go string literal if it would otherwise be invisible, unsafe or ambiguous.
-func quoteIfNeeded(s string) string {
-	if s == "" || s[0] == '"' || s != strings.TrimSpace(s) || s != textcheck.Escape(s) {
-		return strconv.Quote(s)
+// appendQuotedIfNeeded appends text as a Go string literal if it would otherwise be invisible, unsafe or ambiguous.
+func appendQuotedIfNeeded(b, text []byte) []byte {
+	rest := string(text[printableASCIILength(text):])
+	if len(text) == 0 || text[0] == '"' || len(bytes.TrimSpace(text)) < len(text) || rest != textcheck.Escape(rest) {
+		return strconv.AppendQuote(b, string(text))
 	}
-	return s
+	return append(b, text...)
 }

@@ -208,11 +208,13 @@ func checkScanAndDelete(n *tableNode) {
 	n.run(exitOK, `"deleted": 1,`, "delete files --all -o json")
 }
 
-// lineWriter passes each write to a function.
+// lineWriter passes each line of a write to a function.
 type lineWriter func(string)
 
 func (w lineWriter) Write(p []byte) (int, error) {
-	w(string(p))
+	for line := range strings.Lines(string(p)) {
+		w(line)
+	}
 	return len(p), nil
 }
 

@@ -1,8 +1,11 @@
 package main
 
 import (
+	"cmp"
 	"encoding/json"
+	jsonv2 "encoding/json/v2"
 	"errors"
+	"fmt"
 	"net/http"
 	"net/url"
 
@@ -41,9 +44,10 @@ func (c *tableWatchCmd) Run(e *env) error {
 		query = url.Values{"watch": {"true"}, "key": {c.Name}}
 	}
 	printer := &entryPrinter{tableWatchCmd: c, env: e}
+	handler := adminclient.StreamHandler{Open: printer.handleHeader, Event: printer.handleEvent, Flush: printer.flush}
 	for {
-		u := c.keysURL(query)
-		err := c.connect().StreamFrom(e.ctx, u, printer.cursor, printer.handleHeader, printer.handleEvent)
+		err := c.connect().StreamFrom(e.ctx, c.keysURL(query), printer.cursor, handler)
+		_ = printer.flush() // It sets printer.err.
 		switch {
 		case e.ctx.Err() != nil:
 			return nil // an interrupt is the normal way to stop
@@ -72,6 +76,7 @@ type entryPrinter struct {
 	*tableWatchCmd
 	env                *env
 	kind               valueType
+	lines              []byte // the output that waits for flush
 	cursor             string // where a new stream resumes
 	receivedEvent      bool   // at least one event has arrived
 	listed             bool   // the first listing is complete
@@ -82,9 +87,18 @@ type entryPrinter struct {
 func (p *entryPrinter) handleHeader(header http.Header) { p.kind = valueTypeOf(header) }
 
 func (p *entryPrinter) handleEvent(event adminclient.Event) error {
-	p.err = p.apply(event)
+	p.err = cmp.Or(p.err, p.apply(event))
 	p.receivedEvent = true
 	p.disconnectReported = false
+	return p.err
+}
+
+// flush prints the events that have arrived together.
+func (p *entryPrinter) flush() error {
+	if len(p.lines) > 0 {
+		_, err := p.env.stdout.Write(p.lines)
+		p.lines, p.err = p.lines[:0], cmp.Or(p.err, err)
+	}
 	return p.err
 }
 
@@ -98,7 +112,7 @@ func (p *entryPrinter) apply(event adminclient.Event) error {
 	case "put", "delete", "expire":
 		p.listed = p.listed || p.Name != "" // The listing of one key is its first event.
 		var entry tableEntry
-		if err := json.Unmarshal(event.Data, &entry); err != nil {
+		if err := jsonv2.Unmarshal(event.Data, &entry, entryOptions); err != nil {
 			return errEventFormat
 		}
 		if visible {
@@ -119,27 +133,32 @@ func (p *entryPrinter) apply(event adminclient.Event) error {
 		if !isTemporary(failure) {
 			return failure
 		}
+		if err := p.flush(); err != nil {
+			return err
+		}
 		safePrintf(p.env.stderr, "the watch is delayed: %v\n", failure)
 	}
 	return nil
 }
 
-// printEvent prints one line. entry is nil for an event without a key.
-func (p *entryPrinter) printEvent(event adminclient.Event, entry *tableEntry) error {
+// printEvent adds one line to the output. entry is nil for an event without a key.
+func (p *entryPrinter) printEvent(event adminclient.Event, entry *tableEntry) (err error) {
 	if p.wantsJSON() {
-		return printJSONLine(p.env.stdout, struct {
+		p.lines, err = appendJSONLine(p.lines, struct {
 			Event string `json:"event"`
 			*tableEntry
 		}{event.Name, entry})
+		return err
 	}
-	at := p.env.now().Format("15:04:05.000")
-	switch {
-	case entry == nil:
-		safePrintf(p.env.stdout, "%s %s\n", at, event.Name)
-	case event.Name == "put":
-		safePrintf(p.env.stdout, "%s %-6s %s\t%s\n", at, event.Name, entry.formatKey(), entry.formatValue(p.kind))
-	default:
-		safePrintf(p.env.stdout, "%s %-6s %s\n", at, event.Name, entry.formatKey())
+	b := p.env.now().AppendFormat(p.lines, "15:04:05.000 ")
+	if entry == nil {
+		b = append(b, event.Name...)
+	} else {
+		b = entry.appendKey(fmt.Appendf(b, "%-6s ", event.Name))
 	}
+	if event.Name == "put" {
+		b = entry.appendValue(append(b, '\t'), p.kind)
+	}
+	p.lines = append(b, '\n')
 	return nil
 }

@@ -193,24 +193,32 @@ func (c Client) PostBytes(ctx context.Context, u *url.URL, contentType string, b
 	return DecodeResponse(resp, result)
 }
 
-// DecodeResponse decodes a JSON response into result and closes the body.
-func DecodeResponse(resp *http.Response, result any) error {
+// ReadResponse appends the text of a JSON response to body, and closes the response.
+func ReadResponse(resp *http.Response, body *bytes.Buffer) error {
 	defer func() { _ = resp.Body.Close() }()
 	u := resp.Request.URL
 	if contentType := resp.Header.Get("Content-Type"); !strings.HasPrefix(contentType, "application/json") {
 		return NotAPIError(u, fmt.Sprintf("content type %q", contentType))
 	}
-	var body bytes.Buffer
 	body.Grow(int(min(max(resp.ContentLength, 0), maxReservedBytes)) + bytes.MinRead)
 	if _, err := body.ReadFrom(io.LimitReader(resp.Body, MaxResponseBytes)); err != nil {
 		return fmt.Errorf("read response from %s: %w", u.Host, err)
+	}
+	return nil
+}
+
+// DecodeResponse decodes a JSON response into result and closes the body.
+func DecodeResponse(resp *http.Response, result any) error {
+	var body bytes.Buffer
+	if err := ReadResponse(resp, &body); err != nil {
+		return err
 	}
 	err := json.Unmarshal(body.Bytes(), result)
 	if errors.Is(err, version.ErrIncompatible) {
 		return err
 	}
 	if err != nil {
-		return NotAPIError(u, UnexpectedJSON)
+		return NotAPIError(resp.Request.URL, UnexpectedJSON)
 	}
 	return nil
 }

@@ -33,13 +33,20 @@ type Event struct {
 // starts with a snapshot if lastEventID is empty. It returns only when the stream fails or
 // is closed, so the error is never nil.
 func (c Client) StreamEvents(ctx context.Context, lastEventID string, handle func(Event) error) error {
-	return c.StreamFrom(ctx, c.Addr.Base.JoinPath("events"), lastEventID, func(http.Header) {}, handle)
+	return c.StreamFrom(ctx, c.Addr.Base.JoinPath("events"), lastEventID, StreamHandler{Event: handle})
 }
 
-// StreamFrom is like StreamEvents for any URL. It calls onOpen with the response's header before the first event.
-func (c Client) StreamFrom(
-	ctx context.Context, u *url.URL, lastEventID string, onOpen func(http.Header), handle func(Event) error,
-) error {
+// StreamHandler receives a stream. An error of its functions ends the stream.
+type StreamHandler struct {
+	// Open, if set, gets the response's header before the first event.
+	Open  func(http.Header)
+	Event func(Event) error
+	// Flush, if set, is called before each wait for the node, when Event has got all events that have arrived.
+	Flush func() error
+}
+
+// StreamFrom is like StreamEvents for any URL.
+func (c Client) StreamFrom(ctx context.Context, u *url.URL, lastEventID string, handler StreamHandler) error {
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
 	header := http.Header{"Accept": {"text/event-stream"}}
@@ -54,28 +61,44 @@ func (c Client) StreamFrom(
 	if contentType := resp.Header.Get("Content-Type"); !strings.HasPrefix(contentType, "text/event-stream") {
 		return NotAPIError(resp.Request.URL, fmt.Sprintf("content type %q", contentType))
 	}
-	onOpen(resp.Header)
+	if handler.Open != nil {
+		handler.Open(resp.Header)
+	}
 	idle := time.AfterFunc(StreamIdleTimeout, func() { cancel(ErrStreamIdle) })
 	defer idle.Stop()
-	err = ReadEvents(resp.Body, func() { idle.Reset(StreamIdleTimeout) }, func(event Event) error {
-		idle.Stop() // a slow reader of standard output does not make the stream idle
-		defer idle.Reset(StreamIdleTimeout)
-		return handle(event)
-	})
+	err = ReadEvents(streamBody{body: resp.Body, idle: idle, flush: handler.Flush}, handler.Event)
 	if cause := context.Cause(ctx); cause != nil {
 		err = cause
 	}
 	return err
 }
 
-// ReadEvents parses server-sent events from r. It calls onLine for each line, and handle for each
-// complete event. At the end of the input it returns io.ErrUnexpectedEOF.
-func ReadEvents(r io.Reader, onLine func(), handle func(Event) error) error {
+// streamBody runs the idle timer only during a read, so that a slow handler does not make the stream idle.
+type streamBody struct {
+	body  io.Reader
+	idle  *time.Timer
+	flush func() error
+}
+
+// Read implements io.Reader.
+func (s streamBody) Read(b []byte) (int, error) {
+	if s.flush != nil {
+		if err := s.flush(); err != nil {
+			return 0, err
+		}
+	}
+	s.idle.Reset(StreamIdleTimeout)
+	defer s.idle.Stop()
+	return s.body.Read(b)
+}
+
+// ReadEvents parses server-sent events from r, and calls handle for each complete one. At the end of the input it
+// returns io.ErrUnexpectedEOF.
+func ReadEvents(r io.Reader, handle func(Event) error) error {
 	lines := bufio.NewScanner(r)
 	lines.Buffer(make([]byte, 0, initialLineBytes), MaxResponseBytes)
 	var e Event
 	for lines.Scan() {
-		onLine()
 		line := lines.Bytes()
 		if len(line) == 0 {
 			if e.Data != nil {

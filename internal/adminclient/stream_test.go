@@ -19,22 +19,21 @@ import (
 func TestReadEvents_ParsesServerSentEvents(t *testing.T) {
 	t.Parallel()
 	var got []string
-	lineCount := 0
 	err := ReadEvents(strings.NewReader("retry: 1000\n\n: hello\nid: 7\nevent: a\ndata: 1\ndata:2\n\nevent: "+
 		"no data\n\ndata: x\n\ndata: cut"),
-		func() { lineCount++ }, func(e Event) error {
+		func(e Event) error {
 			got = append(got, fmt.Sprintf("%s|%s|%s", e.ID, e.Name, e.Data))
 			return nil
 		})
-	if !errors.Is(err, io.ErrUnexpectedEOF) || lineCount != 13 {
-		t.Errorf("got %v after %d lines, want io.ErrUnexpectedEOF after 13", err, lineCount)
+	if !errors.Is(err, io.ErrUnexpectedEOF) {
+		t.Errorf("got %v, want io.ErrUnexpectedEOF", err)
 	}
 	const want = "7|a|1\n2 ||x"
 	if s := strings.Join(got, " "); s != want {
 		t.Errorf("events = %q, want %q", s, want)
 	}
 	stop := errors.New("stop")
-	if err := ReadEvents(strings.NewReader("data: 1\n\n"), func() {},
+	if err := ReadEvents(strings.NewReader("data: 1\n\n"),
 		func(Event) error { return stop }); !errors.Is(err, stop) {
 		t.Errorf("got %v, want the error of the callback", err)
 	}
