@@ -61,6 +61,8 @@ type Typed[V any] struct {
 	shape     *shape  // nil unless the codec is CBOR or JSON
 	jsonShape *shape  // of the form that ToJSON returns, except for protobuf
 	copier    *copier // nil unless the codec is CBOR and readBack is false
+	plan      *plan   // of the stored form, or nil
+	jsonPlan  *plan   // of the form that ToJSON returns, or nil
 	schema    schema
 	readBack  bool // some values of V do not survive the codec
 	unbounded bool // values of V can have any depth
@@ -81,6 +83,7 @@ func For[V any](c Codec) (*Typed[V], error) {
 	switch c.(type) {
 	case rawCodec:
 		t.schema.Kinds[rootPath] = typ.String()
+		t.jsonPlan = jsonFormat.planOf(typ, jsonFormat)
 		return t, nil
 	case protoCodec:
 		if typ.Kind() != reflect.Pointer || !typ.Implements(messageType) {
@@ -108,6 +111,7 @@ func For[V any](c Codec) (*Typed[V], error) {
 			return nil, fmt.Errorf("%w: %w", ErrType, err)
 		}
 		t.shape = root
+		t.plan, t.jsonPlan = t.format.planOf(typ, t.format), jsonFormat.planOf(typ, t.format)
 	}
 	if t.format != customFormat {
 		t.schema.addShape(root)
@@ -182,6 +186,11 @@ func (t *Typed[V]) Encode(v V) ([]byte, error) {
 func (t *Typed[V]) encode(v V) (_ encoded[V], err error) {
 	defer classify(&err, ErrType)
 	var none encoded[V]
+	if data, ok := t.encodeByPlan(&v); ok && t.copier != nil {
+		return encoded[V]{data: data, known: data, value: v, origin: originProgram}, nil
+	} else if ok {
+		return encoded[V]{data: data}, nil
+	}
 	if t.unbounded && t.format.tooDeep(reflect.ValueOf(v), maxDepth) {
 		return none, fmt.Errorf("the %T has more than %d levels: flatten it", v, maxDepth)
 	}
@@ -209,7 +218,10 @@ func (t *Typed[V]) encode(v V) (_ encoded[V], err error) {
 // ErrTypeMismatch if it cannot read any other part exactly.
 func (t *Typed[V]) Decode(data []byte) (v V, err error) {
 	defer classify(&err, ErrTypeMismatch)
-	v, _, err = t.decode(data)
+	if v, _, ok := t.decodeByPlan(data, false); ok {
+		return v, nil
+	}
+	v, _, err = t.decodeByLibrary(data)
 	return v, err
 }
 
@@ -237,8 +249,20 @@ func (t *Typed[V]) DecodeAll(data []byte) (_ V, err error) {
 }
 
 // decode returns the value and, for CBOR and JSON, the encoding of the part of it that V holds.
-// Both libraries convert between types silently, so decode compares that encoding with data.
-func (t *Typed[V]) decode(data []byte) (v V, known []byte, err error) {
+func (t *Typed[V]) decode(data []byte) (_ V, known []byte, err error) {
+	if v, isWhole, ok := t.decodeByPlan(data, false); ok && isWhole {
+		return v, data, nil
+	} else if ok {
+		if known, ok := t.encodeByPlan(new(v)); ok {
+			return v, known, nil
+		}
+	}
+	return t.decodeByLibrary(data)
+}
+
+// decodeByLibrary is decode for any data. Both libraries convert between types silently, so it compares known with
+// data.
+func (t *Typed[V]) decodeByLibrary(data []byte) (v V, known []byte, err error) {
 	var zero V
 	input := data
 	if t.readBack {
@@ -303,11 +327,7 @@ func (t *Typed[V]) AppendJSON(dst []byte, v V) ([]byte, error) {
 			return b, nil
 		}
 	}
-	body, err := t.marshalJSON(v)
-	if dst == nil {
-		return body, err
-	}
-	return append(dst, body...), err
+	return t.appendAnyJSON(dst, v)
 }
 
 // AppendStoredJSON is Decode followed by AppendJSON, with the errors of both. It is faster than those two calls.
@@ -327,12 +347,23 @@ func (t *Typed[V]) AppendStoredJSON(dst, stored []byte) ([]byte, error) {
 	return t.AppendJSON(dst, v)
 }
 
-func (t *Typed[V]) marshalJSON(v V) (_ []byte, err error) {
+func (t *Typed[V]) appendAnyJSON(dst []byte, v V) (b []byte, err error) {
+	if write(t.jsonPlan, jsonFormat, &v, func(body []byte) { b = append(dst, body...) }) {
+		return b, nil
+	}
+	body, err := t.marshalJSON(&v)
+	if dst == nil {
+		return body, err
+	}
+	return append(dst, body...), err
+}
+
+func (t *Typed[V]) marshalJSON(v *V) (_ []byte, err error) {
 	defer classify(&err, ErrNoJSON)
 	if t.codec == (protoCodec{}) {
-		return protojson.Marshal(any(v).(proto.Message))
+		return protojson.Marshal(any(*v).(proto.Message))
 	}
-	return json.Marshal(&v)
+	return json.Marshal(v)
 }
 
 // ToText describes v for people. It uses CBOR's diagnostic notation (RFC 8949, section 8), which resembles JSON
@@ -357,6 +388,9 @@ func (t *Typed[V]) FromJSON(body []byte, current *V) (_ V, err error) {
 			return zero, err
 		}
 	}
+	if v, _, ok := t.parseByPlan(body); ok {
+		return v, nil
+	}
 	defer classify(&err, ErrInvalidJSON)
 	v, err := t.parseJSON(body, current)
 	if err != nil {
@@ -370,12 +404,33 @@ func (t *Typed[V]) FromJSON(body []byte, current *V) (_ V, err error) {
 
 // EncodeJSON is FromJSON without a current value, followed by Encode. It is faster than those two calls.
 func (t *Typed[V]) EncodeJSON(body []byte) (_ []byte, err error) {
+	if _, data, ok := t.parseByPlan(body); ok {
+		return data, nil
+	}
 	defer classify(&err, ErrInvalidJSON)
 	v, err := t.parseJSON(body, nil)
 	if err != nil {
 		return nil, err
 	}
 	return t.encodeExactly(body, v)
+}
+
+// ReplaceJSON is Decode of stored, FromJSON with that value, and Reencode, with the errors of all three. It is faster
+// than those calls.
+func (t *Typed[V]) ReplaceJSON(stored, body []byte) ([]byte, error) {
+	if t.carriesByPlan(stored) {
+		return t.EncodeJSON(body)
+	}
+	editor := t.NewEditor()
+	current, err := editor.Decode(stored)
+	if err != nil {
+		return nil, err
+	}
+	next, err := t.FromJSON(body, &current)
+	if err != nil {
+		return nil, err
+	}
+	return editor.Reencode(stored, next)
 }
 
 // encodeExactly is Encode for a value that must still show everything in body after a write and a read.
@@ -413,6 +468,9 @@ func (t *Typed[V]) checkStoresExactly(body []byte, v V, data []byte) error {
 // JSONCarries reports whether the result of ToJSON has all data in stored, whose value is v. For example, it lacks a
 // field with `json:"-"`, and one that only another build declares.
 func (t *Typed[V]) JSONCarries(stored []byte, v *V) bool {
+	if t.carriesByPlan(stored) {
+		return true
+	}
 	if t.checkJSONCarries(v) != nil {
 		return false
 	}
@@ -431,6 +489,9 @@ func (t *Typed[V]) JSONCarries(stored []byte, v *V) bool {
 }
 
 func (t *Typed[V]) checkJSONCarries(current *V) (err error) {
+	if write(t.jsonPlan, jsonFormat, current, func([]byte) {}) {
+		return nil
+	}
 	body, err := t.ToJSON(*current)
 	if err != nil {
 		return err

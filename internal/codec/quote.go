@@ -40,6 +40,14 @@ func plainLength[Text string | []byte](s Text) int {
 	return len(s) - len(rest)
 }
 
+// AppendString appends what encoding/json writes for the string s.
+func AppendString[Text string | []byte](b []byte, s Text) []byte {
+	if extended, ok := appendQuoted(b, s); ok {
+		return extended
+	}
+	return append(b, must(json.Marshal(string(s)))...)
+}
+
 // appendQuoted appends what encoding/json writes for the string s. It reports false unless s is valid UTF-8.
 func appendQuoted[Text string | []byte](b []byte, s Text) (_ []byte, ok bool) {
 	b = append(slices.Grow(b, len(s)+len(`""`)), '"')

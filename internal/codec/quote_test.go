@@ -22,6 +22,7 @@ func TestAppendJSON_AppendsWhatTheLibraryWrites(t *testing.T) {
 		for want, results := range map[string][][]byte{
 			"x" + string(must(json.Marshal(text))): {
 				must(texts.AppendJSON([]byte("x"), text)), must(texts.AppendStoredJSON([]byte("x"), []byte(text))),
+				AppendString([]byte("x"), text), AppendString([]byte("x"), []byte(text)),
 			},
 			"y" + string(must(json.Marshal([]byte(text)))): {
 				must(blobs.AppendJSON([]byte("y"), []byte(text))),
