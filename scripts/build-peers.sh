@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# Puts etcd, Redis, and the harness that drives them and dragonboat, in bin/peers.
+# Puts etcd, etcdctl, Redis, and the harness that drives them and dragonboat, in bin/peers.
 set -euo pipefail
 cd "$(dirname "$0")/.."
 
@@ -19,4 +19,5 @@ unpack_redis() (
 
 [ -d "$peers/redis" ] || unpack_redis || echo "Redis is unavailable: its Debian packages could not be downloaded"
 CGO_ENABLED=0 go build -C bench/peers/servers -o "$peers/etcd" go.etcd.io/etcd/server/v3
+CGO_ENABLED=0 go build -C bench/peers/servers -o "$peers/etcdctl" go.etcd.io/etcd/etcdctl/v3
 CGO_ENABLED=1 go build -C bench/peers -o "$peers/bench" .

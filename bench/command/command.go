@@ -179,6 +179,15 @@ func (p program) parse(line []string, env *Env, output *outputFlags) (Run, error
 	if err := flags.Parse(line[1:]); err != nil {
 		return nil, err
 	}
+	for add := *flags.argument; add != nil && flags.NArg() > 0; {
+		if err := add(flags.Arg(0)); err != nil {
+			p.exitStatus(err)
+			return nil, err
+		}
+		if err := flags.Parse(flags.Args()[1:]); err != nil {
+			return nil, err
+		}
+	}
 	err = flags.checkRanges()
 	if flags.NArg() > 0 {
 		// The argument may be a URL or the value of a header, with credentials.

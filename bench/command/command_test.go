@@ -68,6 +68,39 @@ func TestProgram_SavesNoReportOfRefusedInput(t *testing.T) {
 	}
 }
 
+func TestFlags_MixWithArguments(t *testing.T) {
+	paint := Command{Name: "paint", Setup: func(flags Flags) Run {
+		coats := flags.Int("coats", 1, "")
+		var walls []string
+		flags.Arguments(func(wall string) error {
+			if wall == "sky" {
+				return errors.New("that is no wall")
+			}
+			walls = append(walls, wall)
+			return nil
+		})
+		return func(_ context.Context, env *Env) error {
+			env.Report.Note("painted %v %d", walls, *coats)
+			return nil
+		}
+	}}
+	for args, want := range map[string]string{
+		"":                   "painted [] 1",
+		"-coats 2 east west": "painted [east west] 2",
+		"east -coats 2 west": "painted [east west] 2",
+		"east west -coats 0": "-coats is 0",
+		"east -color red":    "not defined: -color",
+		"east sky -coats 2":  "that is no wall",
+	} {
+		var output strings.Builder
+		p := program{groups: []Group{{"Measurements", []Command{paint}}}, stdout: &output, stderr: &output}
+		status := p.run(t.Context(), strings.Fields("paint "+args))
+		if (status == 0) != strings.HasPrefix(want, "painted") || !strings.Contains(output.String(), want) {
+			t.Errorf("%q: status %d, want %q in the output:\n%s", args, status, want, &output)
+		}
+	}
+}
+
 func TestFlags_Validate(t *testing.T) {
 	measure := Command{Name: "measure", Setup: func(flags Flags) Run {
 		flags.Int("count", 3, "")

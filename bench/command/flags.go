@@ -18,12 +18,16 @@ type Flags struct {
 	*flag.FlagSet
 	systems  []cluster.System
 	minimums map[string]int
+	argument *func(string) error // points to nil unless Arguments was called
 }
 
 // NewFlags wraps a set of flags. The systems are those that its flags can select.
 func NewFlags(set *flag.FlagSet, systems []cluster.System) Flags {
-	return Flags{set, systems, make(map[string]int)}
+	return Flags{set, systems, make(map[string]int), new(func(string) error)}
 }
+
+// Arguments lets the subcommand take arguments, before, between and after its flags. It calls add for each.
+func (f Flags) Arguments(add func(argument string) error) { *f.argument = add }
 
 // AtLeast sets the smallest value of a numeric flag. A minimum of 0 also lets a list be empty.
 func (f Flags) AtLeast(name string, minimum int) { f.minimums[name] = minimum }

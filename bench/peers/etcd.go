@@ -2,6 +2,7 @@ package main
 
 import (
 	"context"
+	"math"
 	"net"
 	"slices"
 	"strings"
@@ -136,7 +137,10 @@ func (e etcd) Close() {
 type etcdClient struct{ *clientv3.Client }
 
 func dialEtcd(nodes nodeSet) (etcdClient, error) {
-	client, err := clientv3.New(clientv3.Config{Endpoints: cluster.Addrs(nodes, cluster.KV), Logger: zap.NewNop()})
+	client, err := clientv3.New(clientv3.Config{
+		Endpoints: cluster.Addrs(nodes, cluster.KV), Logger: zap.NewNop(),
+		MaxCallSendMsgSize: math.MaxInt32, // Only the server limits a request.
+	})
 	return etcdClient{client}, err
 }
 

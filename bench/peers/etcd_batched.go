@@ -36,11 +36,22 @@ func (c *batchedEtcdClient) Set(ctx context.Context, key, value string) error {
 func (c *batchedEtcdClient) readBatch(keys []string) ([]string, error) {
 	ctx, cancel := context.WithTimeout(context.Background(), etcdBatchTimeout)
 	defer cancel()
-	gets := make([]clientv3.Op, len(keys))
-	for i, key := range keys {
-		gets[i] = clientv3.OpGet(key)
+	return c.getAll(ctx, keys)
+}
+
+func (c *batchedEtcdClient) writeBatch(pairs []Pair) (struct{}, error) {
+	ctx, cancel := context.WithTimeout(context.Background(), etcdBatchTimeout)
+	defer cancel()
+	return struct{}{}, c.putAll(ctx, pairs)
+}
+
+// getAll reads the keys with one request. An absent key has the value "".
+func (c etcdClient) getAll(ctx context.Context, keys []string) ([]string, error) {
+	if len(keys) == 1 { // A transaction would cost more.
+		value, err := c.Get(ctx, keys[0])
+		return []string{value}, err
 	}
-	reads, err := c.Txn(ctx).Then(gets...).Commit()
+	reads, err := c.Txn(ctx).Then(getOps(keys)...).Commit()
 	if err != nil {
 		return nil, err
 	}
@@ -53,13 +64,30 @@ func (c *batchedEtcdClient) readBatch(keys []string) ([]string, error) {
 	return values, nil
 }
 
-// writeBatch keeps only the last write of each key, because etcd refuses a transaction that writes a key twice.
-func (c *batchedEtcdClient) writeBatch(pairs []Pair) (struct{}, error) {
-	ctx, cancel := context.WithTimeout(context.Background(), etcdBatchTimeout)
-	defer cancel()
-	values := make(map[string]string, len(pairs))
-	for _, pair := range pairs {
-		values[pair.Key] = pair.Value
+func getOps(keys []string) []clientv3.Op {
+	gets := make([]clientv3.Op, len(keys))
+	for i, key := range keys {
+		gets[i] = clientv3.OpGet(key)
 	}
-	return struct{}{}, c.SetMany(ctx, values)
+	return gets
+}
+
+// putAll writes the pairs in their order, with one request. It keeps only the last write of each key, because etcd
+// refuses a transaction that writes a key twice.
+func (c etcdClient) putAll(ctx context.Context, pairs []Pair) error {
+	if len(pairs) == 1 { // A transaction would cost more.
+		return c.Set(ctx, pairs[0].Key, pairs[0].Value)
+	}
+	last := make(map[string]int, len(pairs))
+	for i, pair := range pairs {
+		last[pair.Key] = i
+	}
+	puts := make([]clientv3.Op, 0, len(last))
+	for i, pair := range pairs {
+		if last[pair.Key] == i {
+			puts = append(puts, clientv3.OpPut(pair.Key, pair.Value))
+		}
+	}
+	_, err := c.Txn(ctx).Then(puts...).Commit()
+	return err
 }

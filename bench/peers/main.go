@@ -11,17 +11,20 @@ import (
 
 	"github.com/skshohagmiah/clusterkit/bench/command"
 	"github.com/skshohagmiah/clusterkit/bench/scenario"
+	"github.com/skshohagmiah/clusterkit/bench/scenario/rows"
 	"github.com/skshohagmiah/clusterkit/bench/system"
 )
 
 func main() {
-	systems := slices.Concat(append(system.All(), ledgerSystem), etcdSystems, dragonboatSystems, redisSystems)
+	ours := append(system.All(), rows.System, ledgerSystem)
+	systems := slices.Concat(ours, etcdSystems, dragonboatSystems, redisSystems)
 	peers := scenario.Peers{
 		Kinds:  ycsbKinds(),
 		Loads:  []string{"etcd", "etcd-batched", "dragonboat"},
 		Faults: []string{"etcd", "etcd-fastest"},
+		Rows:   rowStores,
 	}
-	if isInstalled("redis") { // The Makefile can download Redis only on Debian and Ubuntu.
+	if _, err := installedPath("redis"); err == nil { // Only Debian and Ubuntu have its download.
 		peers.Loads = append(peers.Loads, "redis")
 	}
 	command.Main(scenario.All(peers), systems)

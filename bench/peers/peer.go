@@ -80,19 +80,23 @@ func (s nodeSet) Close() {
 
 // setServer makes the node run a program that "make bench-peers" has put in bin/peers.
 func setServer(n *cluster.Node, program string, args ...string) error {
-	root, err := cluster.Root()
-	if err != nil {
-		return err
-	}
-	n.Args = append([]string{filepath.Join(root, "bin", "peers", program)}, args...)
-	if _, err := os.Stat(n.Args[0]); err != nil {
-		return fmt.Errorf("%w: run make bench-peers", err)
-	}
-	return nil
+	path, err := installedPath(program)
+	n.Args = append([]string{path}, args...)
+	return err
 }
 
-// isInstalled reports whether "make bench-peers" has put a program in bin/peers.
-func isInstalled(program string) bool { return setServer(new(cluster.Node), program) == nil }
+// installedPath returns the path of a program, or an error unless "make bench-peers" has put it in bin/peers.
+func installedPath(program string) (string, error) {
+	root, err := cluster.Root()
+	if err != nil {
+		return "", err
+	}
+	path := filepath.Join(root, "bin", "peers", program)
+	if _, err := os.Stat(path); err != nil {
+		return "", fmt.Errorf("%w: run make bench-peers", err)
+	}
+	return path, nil
+}
 
 // attemptTimeout limits one attempt of a request.
 const attemptTimeout = 5 * time.Second

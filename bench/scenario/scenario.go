@@ -6,14 +6,15 @@ import (
 	"github.com/skshohagmiah/clusterkit/bench/scenario/faults"
 	"github.com/skshohagmiah/clusterkit/bench/scenario/kubernetes"
 	"github.com/skshohagmiah/clusterkit/bench/scenario/regressions"
+	"github.com/skshohagmiah/clusterkit/bench/scenario/rows"
 )
 
 // All returns the subcommands in the order of the help text. The first one is the default.
 func All(peers Peers) []command.Group {
 	return []command.Group{
 		{Title: "Start here", Commands: []command.Command{
-			suiteCommand(peers), runCommand(peers), failoverCommand, joinCommand, storeCommand, archiveCommand,
-			scanCommand, importCommand, shardsCommand,
+			suiteCommand(peers), runCommand(peers), rows.Command(peers.Rows), failoverCommand, joinCommand,
+			storeCommand, archiveCommand, scanCommand, shardsCommand,
 		}},
 		{Title: "Demonstrations", Commands: []command.Command{demoCommand, tourCommand}},
 		{Title: "The control plane", Commands: []command.Command{

@@ -8,6 +8,7 @@ import (
 	"strings"
 
 	"github.com/skshohagmiah/clusterkit/bench/command"
+	"github.com/skshohagmiah/clusterkit/bench/scenario/rows"
 	"github.com/skshohagmiah/clusterkit/bench/system"
 	"github.com/skshohagmiah/clusterkit/internal/lab/cluster"
 	"github.com/skshohagmiah/clusterkit/internal/lab/workload"
@@ -21,6 +22,8 @@ type Peers struct {
 	Loads []string
 	// Faults is the same for failovers. The clients of these systems must survive the loss of a node.
 	Faults []string
+	// Rows are the peers of the subcommand rows. The suite runs that only if there are some.
+	Rows []rows.Store
 }
 
 // suiteHeadlines are the rows of the short table.
@@ -72,7 +75,7 @@ var suiteHeadlines = []string{
 // and the whole suite takes many minutes on a busy machine.
 func suiteSteps(peers Peers) []string {
 	systems := func(others []string) string { return strings.Join(append([]string{"-system table"}, others...), ",") }
-	return []string{
+	steps := []string{
 		"failover " + systems(peers.Faults) + " -kinds kill-follower,kill-leader,pause-follower -trials 5",
 		"lookup",
 		"form -rounds 3",
@@ -83,8 +86,12 @@ func suiteSteps(peers Peers) []string {
 		"run " + systems(peers.Loads) + " -workload write,read -keys 100000 -callers 1,4,16,64,256 -duration 3s",
 		"scan -runs 3",
 		"store -rounds 2 -duration 1s",
-		"shards -rounds 1 -kilobytes 1", // Release 0.1.0 cannot run it, so with -baseline it must come last.
 	}
+	if len(peers.Rows) > 0 {
+		steps = append(steps, "rows")
+	}
+	// Release 0.1.0 cannot run the shards, so with -baseline they must come last.
+	return append(steps, "shards -rounds 1 -kilobytes 1")
 }
 
 // runSuite passes each step to invoke. It prints the step's command line, so that the user can repeat and vary it, and

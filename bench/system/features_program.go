@@ -52,7 +52,7 @@ func (s featureServer) runClient(ctx context.Context, server *http.Server, addrs
 		return err
 	}
 	defer func() { _ = c.Close() }()
-	table, tableErr := replica.Dial[string](c, tableName, replica.Options{})
+	table, tableErr := replica.Dial[string](c, TableName, replica.Options{})
 	locks, locksErr := lock.Dial(c, locksName)
 	machine, machineErr := statemachine.Dial[edit, struct{}](c, machineName)
 	if err := errors.Join(tableErr, locksErr, machineErr); err != nil {
@@ -87,7 +87,7 @@ func (s featureServer) runNode(ctx context.Context, server *http.Server) error {
 	if err != nil {
 		return err
 	}
-	table := tableClient{node: ck, table: replica.New[string](ck, tableName, replica.Options{})}
+	table := tableClient{node: ck, table: replica.New[string](ck, TableName, replica.Options{})}
 	s.serveTable(ctx, table)
 	machines := statemachine.New(ck, machineName, openJournal)
 	s.serveMachine(&machines.Proposer, statemachine.NewQuery(machines, "get",

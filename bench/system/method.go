@@ -20,7 +20,7 @@ var Method = embedded(cluster.System{
 	Durability: Table.Durability,
 	Serve: func(ctx context.Context) error {
 		return serve(ctx, clusterkit.Options{}, func(ck *clusterkit.ClusterKit) http.Handler {
-			declareRoomMethods(replica.New[room](ck, tableName, replica.Options{}))
+			declareRoomMethods(replica.New[room](ck, TableName, replica.Options{}))
 			return nil
 		})
 	},
@@ -77,7 +77,7 @@ func dialRooms(_ context.Context, c *cluster.Cluster) (cluster.Client, error) {
 	if err != nil {
 		return nil, err
 	}
-	rooms, err := replica.Dial[room](connection, tableName, replica.Options{})
+	rooms, err := replica.Dial[room](connection, TableName, replica.Options{})
 	if err != nil {
 		return nil, errors.Join(err, connection.Close())
 	}

@@ -12,7 +12,8 @@ import (
 	"github.com/skshohagmiah/clusterkit/replica"
 )
 
-const tableName = "bench"
+// TableName is the name of the table of strings that the table systems have.
+const TableName = "bench"
 
 // These systems store keys in a replica.Table, and use replica.Dial as their client.
 var (
@@ -71,13 +72,33 @@ func secureTable(name string, hasSecret bool) cluster.System {
 	return system
 }
 
+// OfTables returns a system like Table, whose nodes also call declare before they start. They serve its handler on
+// their KV port.
+func OfTables(name string, declare func(*clusterkit.ClusterKit, *replica.Table[string]) http.Handler) cluster.System {
+	return tableSystemWith(name, Table.Durability, clusterkit.Options{}, dialTable, declare)
+}
+
+// Connection returns the connection of a client of Table or OfTables, which can dial further tables.
+func Connection(c cluster.Client) *client.Client { return c.(tableClient).connection }
+
 func tableSystem(name, durability string, options clusterkit.Options, dial dialFunc) cluster.System {
+	return tableSystemWith(name, durability, options, dial, timingHandler)
+}
+
+// timingHandler serves the requests that time calls inside a node.
+func timingHandler(ck *clusterkit.ClusterKit, table *replica.Table[string]) http.Handler {
+	mux := http.NewServeMux()
+	mux.Handle("/", lookupHandler(ck, table))
+	mux.Handle(scanPath, scanHandler(ck, table))
+	return mux
+}
+
+func tableSystemWith(
+	name, durability string, options clusterkit.Options, dial dialFunc,
+	handler func(*clusterkit.ClusterKit, *replica.Table[string]) http.Handler,
+) cluster.System {
 	declare := func(ck *clusterkit.ClusterKit) http.Handler {
-		table := replica.New[string](ck, tableName, replica.Options{})
-		mux := http.NewServeMux()
-		mux.Handle("/", lookupHandler(ck, table))
-		mux.Handle(scanPath, scanHandler(ck, table))
-		return mux
+		return handler(ck, replica.New[string](ck, TableName, replica.Options{}))
 	}
 	return embedded(cluster.System{
 		Name:         name,
@@ -88,7 +109,7 @@ func tableSystem(name, durability string, options clusterkit.Options, dial dialF
 }
 
 func dialTable(_ context.Context, c *cluster.Cluster) (cluster.Client, error) {
-	return dialNamedTable(c, tableName)
+	return dialNamedTable(c, TableName)
 }
 
 // DialExampleTable returns a client of the table that examples/tableserver declares.
@@ -96,7 +117,7 @@ func DialExampleTable(c *cluster.Cluster) (cluster.Client, error) { return dialN
 
 func dialForwarded(_ context.Context, c *cluster.Cluster) (cluster.Client, error) {
 	forwarding := client.WithForwarding(client.ForwardAlways)
-	return dialTableAt(seeds(c)[:1], tableName, append(clientOptions(c), forwarding))
+	return dialTableAt(seeds(c)[:1], TableName, append(clientOptions(c), forwarding))
 }
 
 func dialNamedTable(c *cluster.Cluster, name string) (cluster.Client, error) {
