@@ -332,13 +332,8 @@ func (t *Typed[V]) AppendJSON(dst []byte, v V) ([]byte, error) {
 
 // AppendStoredJSON is Decode followed by AppendJSON, with the errors of both. It is faster than those two calls.
 func (t *Typed[V]) AppendStoredJSON(dst, stored []byte) ([]byte, error) {
-	if t.IsRaw() {
-		if _, isBytes := any((*V)(nil)).(*[]byte); isBytes {
-			return appendBase64(dst, stored), nil
-		}
-		if b, ok := appendQuoted(dst, stored); ok {
-			return b, nil
-		}
+	if b, ok := t.AppendWholeJSON(dst, stored); ok {
+		return b, nil
 	}
 	v, err := t.Decode(stored)
 	if err != nil {

@@ -120,9 +120,9 @@ func (g generator) fill(v reflect.Value, depth int) {
 	case v.CanUint():
 		v.SetUint(bits)
 	case v.CanFloat() && g.IntN(12) == 0:
-		v.SetFloat(pick(g, math.NaN(), math.Inf(1), math.Inf(-1), math.MaxFloat32, 5e-324, 1e21, 1e-6, 1e-7))
+		v.SetFloat(pick(g, math.NaN(), math.Inf(1), math.Inf(-1), 0.1, math.MaxFloat32, 5e-324, 1e21, 1e-6, 1e-7))
 	case v.CanFloat():
-		v.SetFloat(pick(g, math.Copysign(0, -1), math.Float64frombits(bits), float64(bits), float64(int8(bits))/10, 1.5))
+		v.SetFloat(pick(g, math.Copysign(0, -1), math.Float64frombits(bits), float64(bits), float64(int8(bits))/8))
 	case kind == reflect.String:
 		v.SetString(g.text())
 	case kind == reflect.Pointer:
@@ -155,7 +155,8 @@ func (g generator) value(t reflect.Type, depth int) reflect.Value {
 
 func (g generator) text() (text string) {
 	for range 1 + g.IntN(2) {
-		text += pick(g, "a", "b", "A", "1", "a text with 22 letters", "<", `"`, `\`, "\n", "\x7f", "\u2028", "\ufffd", "😀")
+		text += pick(g, "a", "b", "A", "1", "a text with 22 letters",
+			"<", `"`, `\`, "\n", "\x7f", "\u2028", "\ufffd", "😀")
 	}
 	if g.IntN(20) == 0 {
 		return pick(g, "\xff", "\xed\xa0\x80", "2027-01-01T00:00:00Z")

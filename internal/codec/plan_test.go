@@ -39,7 +39,7 @@ func describe(v reflect.Value) string {
 	return fmt.Sprint(parts)
 }
 
-// outcomeOf describes the results of a call. It has only the class of an error, whose text may name any of several faults.
+// outcomeOf describes the results of a call. It has only the class of an error, whose text may name any of its faults.
 func outcomeOf[T any](v T, err error) string {
 	if err != nil {
 		class, _, _ := strings.Cut(err.Error(), ":")
@@ -107,9 +107,13 @@ func checkPlans[V, Other any](t *testing.T) {
 			v := g.value(typ, 6).Interface().(V)
 			stored, body := g.inputs(planned.codec, typ, typ, typ, reflect.TypeFor[Other]())
 			want := outcomesOf(&general, v, stored, body)
+			if _, ok := planned.AppendWholeJSON(nil, stored); ok && want["JSONCarries"] != "true" {
+				t.Fatalf("%s: AppendWholeJSON accepts %q", planned.Name(), stored)
+			}
 			for name, got := range outcomesOf(planned, v, stored, body) {
 				if got != want[name] {
-					t.Fatalf("%s, %s of %#v, %q, %q:\ngot  %s\nwant %s", planned.Name(), name, v, stored, body, got, want[name])
+					t.Fatalf("%s, %s of %#v, %q, %q:\ngot  %s\nwant %s",
+						planned.Name(), name, v, stored, body, got, want[name])
 				}
 			}
 		})
@@ -292,7 +296,7 @@ func TestPlans_AcceptCommonValues(t *testing.T) {
 	now := time.Unix(1.8e9, 1)
 	wantPlanned(t, roomOf(30))
 	wantPlanned(t, account{})
-	wantPlanned(t, account{audit{now, &now}, math.MaxUint64, &point{}, time.Hour, map[int8]float32{-1: 0.1}, []byte{1}, 1})
+	wantPlanned(t, account{audit{now, &now}, 1 << 63, &point{}, time.Hour, map[int8]float32{-1: 0.1}, []byte{1}, 1})
 	wantPlanned(t, &tree{Name: "<é\n>", Children: []tree{{}}, ByName: map[string]*tree{"a": nil, "b": {}}})
 	wantPlanned(t, pair[[4]byte, float64]{B: math.Pi})
 }

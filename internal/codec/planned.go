@@ -81,3 +81,24 @@ func (t *Typed[V]) carriesByPlan(stored []byte) bool {
 	_, isWhole, ok := t.decodeByPlan(stored, true)
 	return ok && isWhole
 }
+
+// AppendWholeJSON is AppendStoredJSON for a value for which JSONCarries is true, at the cost of only the former. It may
+// report false for any value, and then returns dst.
+func (t *Typed[V]) AppendWholeJSON(dst, stored []byte) (b []byte, ok bool) {
+	switch {
+	case t.jsonPlan == nil:
+	case t.IsRaw() && t.jsonPlan.class == classBytes:
+		return appendBase64(dst, stored), true
+	case t.IsRaw():
+		b, ok = appendQuoted(dst, stored)
+	default:
+		if v, isWhole, isDecoded := t.decodeByPlan(stored, true); isDecoded && isWhole {
+			b, err := t.AppendJSON(dst, v)
+			return b, err == nil
+		}
+	}
+	if !ok {
+		return dst, false
+	}
+	return b, true
+}
