@@ -235,6 +235,7 @@ func (n *Node) trimLargest(candidates []*Partition, count int) {
 
 // trim discards the entries up to an applied index from memory. The catch-up log and the listener keep what they need.
 func (p *Partition) trim(through uint64) {
+	p.Wake()
 	p.tail.Keep(through, p.neededAfter())
 	p.node.listener.Trimming(p, through)
 	p.replica.Trim(through)
@@ -274,6 +275,7 @@ func (n *Node) Dropped(drop Drop) {
 	p.repair.Remove()
 	n.listener.ReplicaRemoved(p)
 	n.partitions[drop.Partition] = nil
+	n.awake.Remove(drop.Partition)
 	n.applyAssignment(drop.Partition)
 	n.resumeWaitingWork()
 }

@@ -34,5 +34,5 @@
 //	a primary's epoch   primary.go    log rotation   wal.go
 //	backpressure        usage.go      snapshots      snapshot.go
 //	splits              topology.go   checkpoints    checkpoint.go
-//	archivers           readers.go
+//	archivers           readers.go    idle replicas  sleep.go
 package replication

@@ -44,6 +44,10 @@ type Listener interface {
 	PrimaryProgressed(p *Partition)
 	// AwaitsOwnLog reports whether a response waits only for this node's log. Group commit then delays no entry.
 	AwaitsOwnLog(p *Partition) bool
+	// TrySleep asks during a tick whether an idle primary may fall asleep. If it may, PrimaryWoke reports the end of
+	// that sleep before any other event of the role.
+	TrySleep(p *Partition) bool
+	PrimaryWoke(p *Partition)
 	// SnapshotSent reports that a follower may now have a log that starts at the primary's applied position.
 	SnapshotSent(p *Partition)
 	// PrimaryTransferring reports that a move is about to revoke the primary, which may still propose one entry. The

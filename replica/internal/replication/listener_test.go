@@ -13,7 +13,7 @@ import (
 )
 
 // recorder is a Listener that checks the contract of each event, in all tests of the package. It records the events
-// except PrimaryProgressed, AwaitsOwnLog and RoomFreed, which the node may repeat at any time.
+// except those of sleep, PrimaryProgressed, AwaitsOwnLog and RoomFreed, which the node may repeat at any time.
 type recorder struct {
 	t        testing.TB
 	events   []string
@@ -116,6 +116,13 @@ func (r *recorder) PrimaryOpened(p *replication.Partition) {
 }
 
 func (r *recorder) PrimaryProgressed(p *replication.Partition) { r.primary(p) }
+
+func (r *recorder) TrySleep(p *replication.Partition) bool {
+	r.require(r.primary(p).applied == p.LastIndex(), "only a primary that has applied its log may sleep")
+	return true
+}
+
+func (r *recorder) PrimaryWoke(p *replication.Partition) { r.primary(p) }
 
 func (r *recorder) AwaitsOwnLog(p *replication.Partition) bool {
 	r.primary(p)

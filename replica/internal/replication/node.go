@@ -22,6 +22,8 @@ type Config struct {
 	NodeID string
 	// HasLease reports whether this node is the partition's primary in that epoch and holds a lease now.
 	HasLease func(partition int, epoch uint64) bool
+	// LeaseVersion, if set, returns the version of the topology that HasLease uses. It may be ahead of SetTopology.
+	LeaseVersion func() uint64
 	// MayCopy, if set, reports whether the local learner with that session may replicate. Until then it cannot
 	// become in-sync. The driver calls CopyAllowed when the result becomes true.
 	MayCopy func(partition int, session uint64) bool
@@ -116,7 +118,9 @@ type Node struct {
 	layout                 format.Layout
 	// partitions has an element for every partition of the layout. It is nil without a local replica.
 	partitions []*Partition
-	peers      map[string]*peer
+	// awake has the local replicas that Tick visits.
+	awake worklist.Set
+	peers map[string]*peer
 	// peerOrder has the keys of peers in a deterministic order.
 	peerOrder []string
 	// owners is the number of nodes that share the room in each log: countOwners, and at least 1.
@@ -190,22 +194,7 @@ func (n *Node) request(c fsm.Command) { n.effects.Requests = append(n.effects.Re
 func (n *Node) Tick() {
 	n.lag.Tick()
 	n.readers.expire(n.clock.Now())
-	for _, p := range n.partitions {
-		if p == nil {
-			continue
-		}
-		if !p.tail.IsEmpty() {
-			p.tail.Release(p.neededAfter())
-		}
-		p.scheduleApply()
-		if p.primary != nil {
-			p.primary.lag.Tick()
-			if p.primary.lag.NeedsTestEntry() && p.primary.CanPropose() {
-				p.primary.Propose(nil)
-			}
-			p.ScheduleWork()
-		}
-	}
+	n.visitPartitions()
 	n.wal.tick()
 	n.effects.LogReady = n.effects.LogReady || n.wal.areCommitsDue()
 	n.repairs.Continue()

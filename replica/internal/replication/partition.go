@@ -113,6 +113,7 @@ func (n *Node) addPartition(index int, replica *replog.Replica, applied format.A
 	p.repair = n.repairs.Add(index, p)
 	p.compare = n.comparer.NewPartition(index, replica, p)
 	n.partitions[index] = p
+	p.Wake()
 	return p
 }
 
@@ -123,9 +124,10 @@ func (n *Node) addEmptyPartition(index int) *Partition {
 }
 
 // ScheduleWork derives the next work from the partition's state: log writes, messages, applies and changes of the
-// in-sync set. Call it after Primary.Propose. Node.Tick calls it for each primary too.
+// in-sync set. Call it after Primary.Propose. Node.Tick calls it for each primary that is awake.
 func (p *Partition) ScheduleWork() {
 	n := p.node
+	p.Wake()
 	p.updateRole()
 	if p.primary != nil {
 		p.primary.rounds.Update(!p.primary.open || p.primary.revoked || n.listener.AwaitsOwnLog(p))

@@ -132,6 +132,7 @@ func (pr *Primary) follower(node string) *follower {
 // updateRole ends or starts this node's role as the primary, if the replica's role has changed.
 func (p *Partition) updateRole() {
 	n := p.node
+	p.Wake() // A role neither starts nor ends during a sleep.
 	if primary := p.primary; primary != nil && (!p.replica.IsPrimary() || primary.epoch != p.replica.Epoch()) {
 		n.listener.PrimaryGaveUp(p)
 		n.listener.PrimaryStopped(p)

@@ -201,6 +201,7 @@ func (p *Partition) suspend() {
 }
 
 func (n *Node) applyTopology(t *topology.Topology) {
+	n.WakeAll()
 	previous := n.topology
 	n.topology = t
 	n.effects.StateChanged = true

@@ -110,6 +110,7 @@ func (s *Server) open() (err error) {
 			BusyCallers:   rounds.DefaultBusyCallers,
 			NodeID:        s.config.Host.ID(),
 			HasLease:      s.hasLease,
+			LeaseVersion:  func() uint64 { return s.config.Host.Topology().Version },
 			MayCopy:       s.mayCopy,
 			MayJoin:       s.mayJoin,
 			Volatile:      options.Volatile,

@@ -143,7 +143,8 @@ func (m *machine) boot() {
 			SlowThreshold: cmp.Or(s.slowThreshold, 10*ms),
 			BusyCallers:   cmp.Or(s.busyCallers, rounds.DefaultBusyCallers),
 			SegmentBytes:  s.segmentBytes, RetainBytes: s.retainBytes,
-			MayCopy: func(int, uint64) bool { return !m.runsHooks },
+			LeaseVersion: func() uint64 { return p.latest.Version },
+			MayCopy:      func(int, uint64) bool { return !m.runsHooks },
 		},
 		Tables: tablestate.Config{QueueBytes: s.queueBytes, CacheBytes: s.cacheBytes},
 	}
@@ -242,7 +243,7 @@ func (p *process) tick() {
 	p.updateDamage()
 	p.updateCatchUpLogSpace()
 	p.engine.Replication.Rounds().SetCPUUtilization(1 - p.sim.idleCPU)
-	p.engine.Tick()
+	p.tickEngine()
 	p.contactControl()
 }
 

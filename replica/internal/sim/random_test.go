@@ -80,6 +80,10 @@ func (s *simulation) randomHistory() {
 
 	hot := s.random.Perm(s.dataKeys)[:pick(s, 2, 6, s.dataKeys)]
 	pause := pick(s, 40*ms, 80*ms, 160*ms)
+	period := faultPeriod
+	if s.isQuiet {
+		pause, period = 20*pause, 4*period
+	}
 	for range pick(s, 3, 6, 10) {
 		s.spawn(func(c *client) { c.work(hot, pause) })
 	}
@@ -102,10 +106,13 @@ func (s *simulation) randomHistory() {
 	faults = faults[:2+s.random.IntN(len(faults)-1)]
 	interval := pick(s, 50*ms, 200*ms, 500*ms, 1500*ms)
 	longest := min(maxFault, 10*interval)
-	for end := s.now + faultPeriod; s.now < end; {
+	for end := s.now + period; s.now < end; {
 		// Most faults strike during a burst of operations.
 		s.runFor(s.between(0, interval))
 		s.runFor(pause - s.now%pause + s.between(0, 5*ms))
+		if s.isQuiet {
+			s.runFor(s.between(0, pause))
+		}
 		victim := pick(s, s.machines...)
 		busy := s.topology.Partitions[s.partitionOf(pick(s, hot...), len(s.histories))]
 		if busy.Primary != "" && s.chance(0.3) {

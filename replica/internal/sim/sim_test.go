@@ -56,10 +56,16 @@ type options struct {
 // simulation is one history.
 type simulation struct {
 	options
+	seed   uint64
 	random *rand.Rand
 	trace  io.Writer
 	// story is nil unless a script is running.
 	story *story
+	// isQuiet gives a random history long pauses, in which partitions fall asleep.
+	isQuiet bool
+	// keepsAwake makes every tick visit all partitions. sleeps counts the visits that were left out otherwise.
+	keepsAwake bool
+	sleeps     int
 	// manyKeyHits counts the remote reads of several keys that have needed no lookup.
 	manyKeyHits int
 	// cacheHits counts the successful calls of Evaluator.ReadCached.
@@ -109,7 +115,7 @@ type violation string
 
 // simulate runs script on a new simulation. The error describes the first violation or panic.
 func simulate(seed uint64, trace io.Writer, script func(*simulation)) (s *simulation, err error) {
-	s = &simulation{random: rand.New(rand.NewPCG(seed, 0)), trace: trace}
+	s = &simulation{seed: seed, random: rand.New(rand.NewPCG(seed, 0)), trace: trace}
 	defer func() {
 		switch cause := recover().(type) {
 		case nil:

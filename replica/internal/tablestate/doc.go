@@ -26,4 +26,5 @@
 //	read validation   write.go       dropped tables    clear.go, purge.go
 //	retry receipts    receipts.go    restored tables   restore.go
 //	locks             package locks  exports           export.go
+//	idle primaries    sleep.go
 package tablestate

@@ -65,6 +65,7 @@ type Evaluator struct {
 	neededOffset uint64
 	// partitions has the local replicas by index. It may be shorter than the layout.
 	partitions []*partition
+	sleepers   sleepers
 	cache      *rowcache.Cache
 
 	// queuedBytes is the sum of primary.queuedBytes over all local primaries.
@@ -145,24 +146,29 @@ func (e *Evaluator) Tick() {
 	if scanTimeouts {
 		e.lastTimeoutScan = e.clock.Monotonic()
 	}
-	for _, p := range e.partitions {
-		if p == nil || p.primary == nil {
-			continue
-		}
-		hasLease := p.primary.HasLease()
-		p.primary.locks.Tick()
-		p.advanceClock(hasLease)
-		p.continueClears()
-		p.continuePurge()
-		p.continueSweeps()
-		p.checkpointClock()
-		e.requestRevisions(p.primary)
-		if scanTimeouts {
-			p.expireOperations(hasLease)
+	e.wakeSleepers()
+	for replica := range e.node.Awake {
+		if p := e.partitions[replica.Index()]; p.primary != nil {
+			p.visit(scanTimeouts)
 		}
 	}
 	e.admitBlocked()
 	e.cache.FreeDiscarded()
+}
+
+// visit does the work of a tick in a primary. nextWork must know all of it.
+func (p *partition) visit(scanTimeouts bool) {
+	hasLease := p.primary.HasLease()
+	p.primary.locks.Tick()
+	p.advanceClock(hasLease)
+	p.continueClears()
+	p.continuePurge()
+	p.continueSweeps()
+	p.checkpointClock()
+	p.evaluator.requestRevisions(p.primary)
+	if scanTimeouts {
+		p.expireOperations(hasLease)
+	}
 }
 
 // Status is a summary of an Evaluator's state, for metrics and tests.

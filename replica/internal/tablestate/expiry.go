@@ -148,9 +148,15 @@ func (p *partition) checkpointClock() {
 	if next == format.Never || p.Applied().Index < p.LastIndex() || !p.primary.CanPropose() {
 		return
 	}
-	if primary.clock-primary.loggedClock >= max(minClockCheckpoint, (next-primary.clock)/64) {
+	if primary.clock >= primary.nextCheckpoint() {
 		p.propose(p.newEntry(nil))
 	}
+}
+
+// nextCheckpoint returns the time of the partition's clock at which checkpointClock logs it. A failover before that
+// extends the time that is left until the next deadline by at most 1/64.
+func (pr *primary) nextCheckpoint() time.Duration {
+	return pr.loggedClock + max(minClockCheckpoint, (pr.expiry[format.PartitionClock].next-pr.loggedClock)/65)
 }
 
 // handOverClock logs the clock of an idle partition before a move gives it another primary, which resumes at the clock
@@ -175,6 +181,7 @@ func (e *Evaluator) AdvanceClock(partition int, d time.Duration) (replog.Positio
 	if p == nil || p.primary == nil || !p.primary.CanPropose() {
 		return replog.Position{}, false
 	}
+	p.Wake()
 	p.primary.clock += d
 	p.propose(p.newEntry(nil))
 	position := p.Log().Last()

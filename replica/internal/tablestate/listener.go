@@ -108,6 +108,10 @@ func (l listener) AwaitsOwnLog(replica *replication.Partition) bool {
 	return len(l.of(replica).primary.awaitingLog) > 0
 }
 
+func (l listener) TrySleep(replica *replication.Partition) bool { return l.of(replica).trySleep() }
+
+func (l listener) PrimaryWoke(replica *replication.Partition) { l.of(replica).finishSleep() }
+
 func (l listener) SnapshotSent(replica *replication.Partition) {
 	l.of(replica).refreshPrefixWatches()
 }

@@ -117,6 +117,7 @@ func (e *Evaluator) Submit(op *Operation) {
 		e.fail(op, protocol.StatusRedirect, "node "+e.nodeID+" is not the primary")
 		return
 	}
+	p.Wake()
 	op.element = p.primary.operations.PushBack(op)
 	if !p.primary.IsOpen() && !p.primary.IsRevoked() {
 		p.primary.opening = append(p.primary.opening, op)
@@ -296,6 +297,18 @@ func (e *Evaluator) Cancel(op *Operation) {
 // commit may never come, and only the router can turn to a successor, or give up because its node is stopping.
 const maxWaitWithoutLease = 2 * time.Second
 
+// timesOutAt returns the monotonic time from which expireOperations ends the operation. A watch ends early enough for
+// its response to reach the caller.
+func (op *Operation) timesOutAt() time.Duration {
+	switch {
+	case op.Timeout <= 0 || op.Timeout > format.Never-op.submitted:
+		return format.Never
+	case op.state == operationParked:
+		return op.submitted + op.Timeout - 2*timeoutScanInterval
+	}
+	return op.submitted + op.Timeout
+}
+
 // expireOperations completes the operations that have waited too long, and the watches that have to end.
 func (p *partition) expireOperations(hasLease bool) {
 	e := p.evaluator
@@ -303,12 +316,8 @@ func (p *partition) expireOperations(hasLease bool) {
 	var due []*Operation
 	for element := primary.operations.Front(); element != nil; element = element.Next() {
 		op := element.Value.(*Operation)
-		margin := time.Duration(0)
-		if op.state == operationParked {
-			margin = 2 * timeoutScanInterval
-		}
 		age := e.clock.Monotonic() - op.submitted
-		timedOut := op.Timeout > 0 && age+margin >= op.Timeout
+		timedOut := e.clock.Monotonic() >= op.timesOutAt()
 		needsLease := op.state == operationParked || age >= maxWaitWithoutLease
 		if timedOut || (needsLease && !hasLease && !primary.IsRevoked()) {
 			due = append(due, op)

@@ -83,6 +83,8 @@ type primary struct {
 	watchers watchers
 	expiry   [format.ClockKinds]expiry
 	purge    purge
+	// alarm ends the primary's sleep.
+	alarm alarm
 }
 
 // abortOperations ends all operations of a primary that loses its role.

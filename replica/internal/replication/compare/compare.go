@@ -306,6 +306,9 @@ func (p *Partition) Continue() {
 	}
 }
 
+// IsRunning reports whether Continue has work, now or later.
+func (p *Partition) IsRunning() bool { return p.running != nil || p.isWaiting }
+
 // extendDeadline makes the comparison wait for as long as its lagging followers approach its position. It returns the
 // new deadline.
 func (p *Partition) extendDeadline() uptime.Time {

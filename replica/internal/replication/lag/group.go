@@ -107,8 +107,15 @@ func (g *Group) NeedsTestEntry() bool {
 	isDue := func(f *Follower) bool {
 		return f.IsTimed() && !f.sample.isRunning() && g.monitor.now() >= f.node.testAt
 	}
-	hasSuspect := g.monitor.hasLagging || (g.monitor.own.isCopying && g.monitor.disk.lateWrites > 0)
-	return hasSuspect && g.log.Commit() == g.lastIndex() && slices.ContainsFunc(g.followers(), isDue)
+	return g.monitor.hasSuspect() && g.log.Commit() == g.lastIndex() && slices.ContainsFunc(g.followers(), isDue)
+}
+
+// IsIdle reports whether all replicas are in-sync, and have nothing to store. While Monitor.IsCalm is true and the
+// primary has its lease, the group then needs no Tick.
+func (g *Group) IsIdle() bool {
+	return !slices.ContainsFunc(g.replicas, func(f *Follower) bool {
+		return f.state != InSync || f.recorded != InSync || f.sample.isRunning()
+	})
 }
 
 // IsBlocked reports whether commits have been waiting for a replica that makes no progress. It may be this node's.

@@ -169,6 +169,20 @@ func (m *Monitor) Tick() {
 	}
 }
 
+// IsCalm reports whether no node gives an idle primary a reason to test or to remove a follower.
+func (m *Monitor) IsCalm() bool {
+	for _, n := range m.nodes {
+		if n.isSlow() || n.impairment != topology.ImpairmentNone {
+			return false
+		}
+	}
+	return !m.hasSuspect()
+}
+
+func (m *Monitor) hasSuspect() bool {
+	return m.hasLagging || (m.own.isCopying && m.disk.lateWrites > 0)
+}
+
 // Check finds the late replicas, and asks for their removal. Call it once for each call of Env.ScheduleCheck.
 func (m *Monitor) Check() {
 	for range m.toCheck.Len() {

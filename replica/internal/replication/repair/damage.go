@@ -59,6 +59,8 @@ type Repairer struct {
 	// patch is in flight, or nil. No patch starts before nextPatch.
 	patch     *Patch
 	nextPatch uptime.Time
+	// mayBeWaiting is false if no replica waits for a piece or holds one.
+	mayBeWaiting bool
 }
 
 // New returns the repairer of a node without replicas and without damage.

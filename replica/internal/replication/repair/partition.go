@@ -122,6 +122,10 @@ func (p *Partition) resetBackoff() {
 
 // Continue advances all repairs of the node. Call it every uptime.TickInterval, and after PatchDone.
 func (r *Repairer) Continue() {
+	isDamaged := len(r.unreadable) > 0 || len(r.diverged) > 0
+	if !isDamaged && !r.mayBeWaiting {
+		return
+	}
 	waiting := 0
 	var due []*Partition
 	for _, p := range r.partitions {
@@ -138,6 +142,7 @@ func (r *Repairer) Continue() {
 	for _, p := range due[:min(len(due), max(maxRepairs-waiting, 0))] {
 		p.requestPiece()
 	}
+	r.mayBeWaiting = isDamaged || waiting > 0
 	r.clearUnassignedDamage()
 }
 

@@ -150,7 +150,7 @@ func (t *Table) releaseKey(key protocol.Key, id uint64) {
 	t.grantKey(next)
 }
 
-// Tick ends the locks and the delays whose time is over. Call it every uptime.TickInterval.
+// Tick ends the locks and the delays whose time is over. Call it every uptime.TickInterval, if NeedsTick.
 func (t *Table) Tick() {
 	for len(t.granted) > 0 && t.env.Clock.Since(t.granted[0].at) >= KeyTimeout {
 		oldest := t.granted[0]
@@ -162,6 +162,9 @@ func (t *Table) Tick() {
 	}
 	t.expirePriorities()
 }
+
+// NeedsTick reports whether Tick has work, now or later.
+func (t *Table) NeedsTick() bool { return len(t.granted) > 0 || len(t.priorities.locks) > 0 }
 
 // Clear drops all locks, and continues none of their callers. The owner must then call Finish for each of those.
 func (t *Table) Clear() {
