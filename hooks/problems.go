@@ -94,10 +94,16 @@ func (d *Dispatcher) Problems() (problems []topology.ServiceProblem) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	now := time.Now()
+	unsettled := make(map[int]*delivery) // Of thousands of partitions, usually none can have a problem.
+	for index, p := range d.deliveries {
+		if p.failedRole != "" || !p.refusedAt.IsZero() || !p.pendingSince.IsZero() || p.background.seen != "" {
+			unsettled[index] = p
+		}
+	}
 	for _, role := range reportedRoles {
 		runs := make(map[int]*failures.Run)
 		var slow, late, refused []int
-		for index, progress := range d.deliveries {
+		for index, progress := range unsettled {
 			if progress.failedRole == role {
 				runs[index] = &progress.calls
 			}

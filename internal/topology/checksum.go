@@ -5,6 +5,7 @@ import (
 	"encoding/binary"
 	"reflect"
 	"strings"
+	"sync"
 
 	"github.com/cespare/xxhash/v2"
 )
@@ -34,12 +35,11 @@ func hashValue(v reflect.Value) (sum uint64) {
 	case kind == reflect.Pointer:
 		return hashPair(1, hashValue(v.Elem()))
 	case kind == reflect.Struct:
-		for field, value := range v.Fields() {
-			if hash := hashValue(value); field.Anonymous {
+		for _, field := range hashedFieldsOf(v.Type()) {
+			if hash := hashValue(v.Field(field.index)); field.isEmbedded {
 				sum += hash // JSON lists its fields among the others.
-			} else if hash != 0 && field.IsExported() && field.Tag.Get("checksum") != "-" {
-				name, _, _ := strings.Cut(field.Tag.Get("json"), ",")
-				sum += hashPair(xxhash.Sum64String(cmp.Or(name, field.Name)), hash)
+			} else if hash != 0 {
+				sum += hashPair(field.name, hash)
 			}
 		}
 	case kind == reflect.Slice && v.Type().Elem().Kind() == reflect.Uint8:
@@ -50,6 +50,31 @@ func hashValue(v reflect.Value) (sum uint64) {
 		}
 	}
 	return sum
+}
+
+// hashedField is a field of a struct that counts for the checksum. name is the hash of its JSON name.
+type hashedField struct {
+	index      int
+	name       uint64
+	isEmbedded bool
+}
+
+// hashedFields caches the results of hashedFieldsOf, because reading the tags takes longer than hashing the values.
+var hashedFields sync.Map
+
+func hashedFieldsOf(t reflect.Type) []hashedField {
+	if known, ok := hashedFields.Load(t); ok {
+		return known.([]hashedField)
+	}
+	var fields []hashedField
+	for f := range t.Fields() {
+		if f.Anonymous || (f.IsExported() && f.Tag.Get("checksum") != "-") {
+			name, _, _ := strings.Cut(f.Tag.Get("json"), ",")
+			fields = append(fields, hashedField{f.Index[0], xxhash.Sum64String(cmp.Or(name, f.Name)), f.Anonymous})
+		}
+	}
+	hashedFields.Store(t, fields)
+	return fields
 }
 
 func hashPair(a, b uint64) uint64 {

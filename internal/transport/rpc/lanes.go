@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"fmt"
 	"slices"
+	"sync"
 )
 
 const (
@@ -185,11 +186,16 @@ func (q *sendQueue) appendFrame(buf []byte, o *outgoing) []byte {
 // assembler holds the fragments of incomplete payloads by call ID.
 type assembler map[uint64][][]byte
 
+// fragmentPool has the memory of fragments that finish has copied.
+var fragmentPool = sync.Pool{New: func() any { return new([fragmentSize]byte) }}
+
 func (a assembler) add(id uint64, fragment []byte) error {
 	if len(fragment) != fragmentSize {
 		return fmt.Errorf("%w: a fragment has %d bytes", ErrProtocol, len(fragment))
 	}
-	a[id] = append(a[id], bytes.Clone(fragment))
+	stored := fragmentPool.Get().(*[fragmentSize]byte)
+	copy(stored[:], fragment)
+	a[id] = append(a[id], stored[:])
 	if len(a) > maxPartial {
 		return fmt.Errorf("%w: more than %d payloads are incomplete", ErrProtocol, maxPartial)
 	}
@@ -209,5 +215,11 @@ func (a assembler) finish(id uint64, last []byte) ([]byte, error) {
 	if len(fragments)*fragmentSize+len(last) > MaxPayload {
 		return nil, ErrTooLarge
 	}
-	return bytes.Join(append(fragments, last), nil), nil
+	payload := bytes.Join(append(fragments, last), nil)
+	for _, fragment := range fragments {
+		if fragment != nil { // A server discards the fragments for which a client has no room.
+			fragmentPool.Put((*[fragmentSize]byte)(fragment))
+		}
+	}
+	return payload, nil
 }
