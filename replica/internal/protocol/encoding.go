@@ -95,8 +95,12 @@ func (r *Request) Decode(b []byte) error {
 	r.Formats = FormatSum(d.Uint())
 	r.Trace = d.Text()
 	r.Keys = makeItems[Key](&d)
+	var table string
 	for i := range r.Keys {
-		r.Keys[i].decode(&d)
+		if next := d.Bytes(); string(next) != table { // Most keys of a request share one string.
+			table = string(next)
+		}
+		r.Keys[i] = Key{Table: table, Name: d.Text()}
 	}
 	switch r.Op {
 	case OpGet:

@@ -1,6 +1,8 @@
 package replication
 
 import (
+	"iter"
+	"slices"
 	"time"
 
 	"github.com/skshohagmiah/clusterkit/internal/topology"
@@ -47,17 +49,29 @@ type FollowerStatus struct {
 }
 
 // Status returns a summary of the node's state. The caller owns the result.
-func (n *Node) Status() Status {
+func (n *Node) Status() Status { return n.statusOf(slices.Values(n.partitions)) }
+
+// AwakeStatus is Status without the partitions that sleep. All their followers are in-sync, and lack no entry.
+func (n *Node) AwakeStatus() Status { return n.statusOf(n.Awake) }
+
+func (n *Node) statusOf(partitions iter.Seq[*Partition]) Status {
 	status := Status{
 		RetainedBytes: n.usage.retained, UnappliedBytes: n.usage.unapplied,
 		CatchUpLogBytes: n.catchUpLog.Bytes(),
 	}
-	for _, p := range n.partitions {
+	for p := range partitions {
 		if p != nil {
 			status.Partitions = append(status.Partitions, p.status())
 		}
 	}
 	return status
+}
+
+// OpenPrimaries returns the partitions for which IsOpen is true.
+func (n *Node) OpenPrimaries() []*Partition {
+	return slices.DeleteFunc(slices.Clone(n.partitions), func(p *Partition) bool {
+		return p == nil || !p.IsOpenPrimary()
+	})
 }
 
 func (p *Partition) status() PartitionStatus {

@@ -78,7 +78,11 @@ func forEachShard[T any](
 	groups := make(map[int][]T)
 	for i := range items {
 		partition := routes.Locate(nameOf(&items[i]))
-		groups[partition] = append(groups[partition], items[i])
+		group := groups[partition]
+		if group == nil {
+			group = make([]T, 0, 1+3*len(items)/(2*routes.PartitionCount())) // Most groups then never grow.
+		}
+		groups[partition] = append(group, items[i])
 	}
 	verifyAndHandle := func(target Shard, group []T) {
 		if b.Verify != nil {

@@ -12,7 +12,10 @@ import (
 
 // Collect sends the current metrics. Their help texts are their documentation.
 func (r *Reporter) Collect(out chan<- prometheus.Metric) {
-	status := r.engineStatus()
+	var status engine.Status
+	r.server.Inspect(func(e *engine.Engine) {
+		status = engine.Status{Status: e.Replication.AwakeStatus(), Tables: e.Tables.Status()}
+	})
 	r.collectTables(out, &status)
 	r.collectReplication(out, &status)
 	collectCopies(out, &status)

@@ -128,16 +128,15 @@ func (c *sizeCache) retain(primaries map[int]partitionSize) {
 }
 
 // primaryPartitions returns the partitions that this node is the primary of, by index and without their tables.
-func (r *Reporter) primaryPartitions() map[int]partitionSize {
-	primaries := make(map[int]partitionSize)
+func (r *Reporter) primaryPartitions() (primaries map[int]partitionSize) {
 	t, now := r.host.Topology(), time.Now()
 	r.server.Inspect(func(e *engine.Engine) {
-		for _, partition := range e.Status().Partitions {
-			if span, ok := e.Replication.Span(partition.Index); ok && partition.Primary {
-				catalog := measurableTables(e, t, partition.Index)
-				primaries[partition.Index] = partitionSize{
-					span: span, applied: partition.Applied, catalog: catalog, checked: now,
-				}
+		open := e.Replication.OpenPrimaries()
+		primaries = make(map[int]partitionSize, len(open))
+		for _, p := range open {
+			primaries[p.Index()] = partitionSize{
+				span: e.Replication.Layout().Span(p.Index()), applied: p.Applied().Position,
+				catalog: measurableTables(e, t, p.Index()), checked: now,
 			}
 		}
 	})

@@ -138,8 +138,15 @@ func (e *Evaluator) locateKeys(op *Operation) bool {
 	}
 	if request.Op != protocol.OpWrite {
 		op.keys = make([][]byte, len(request.Keys))
+		size := 0
+		for _, key := range request.Keys {
+			size += format.KeyPrefixBytes + len(key.Table) + 1 + len(key.Name)
+		}
+		free := make([]byte, 0, size) // One allocation holds all keys.
 		for i, key := range request.Keys {
-			op.keys[i] = format.DataKey(locate(key.Name), key.Table, key.Name)
+			prefix := format.AppendKeyPrefix(free, locate(key.Name), format.KindData)
+			stored := format.AppendQualifiedName(prefix, key.Table, key.Name)
+			op.keys[i], free = slices.Clip(stored), stored[len(stored):]
 		}
 		return belong
 	}
