@@ -44,7 +44,7 @@ type Listener interface {
 	PrimaryProgressed(p *Partition)
 	// AwaitsOwnLog reports whether a response waits only for this node's log. Group commit then delays no entry.
 	AwaitsOwnLog(p *Partition) bool
-	// TrySleep asks during a tick whether an idle primary may fall asleep. If it may, PrimaryWoke reports the end of
+	// TrySleep asks during a tick whether an idle primary may start to sleep. If it may, PrimaryWoke reports the end of
 	// that sleep before any other event of the role.
 	TrySleep(p *Partition) bool
 	PrimaryWoke(p *Partition)

@@ -10,7 +10,7 @@ import (
 //
 // Suppose a node has 4,096 partitions, and three of them get writes. A tick visits only the partitions that are awake:
 //
-//  1. At the end of a visit, a partition falls asleep if a visit has nothing to do, and the Listener agrees.
+//  1. At the end of a visit, a partition starts to sleep if it has no work left, and the Listener agrees.
 //  2. Every input for the partition wakes it, because it ends in ScheduleWork. The Listener wakes it for a deadline.
 //  3. What concerns the whole node wakes all partitions: a topology, a slow or impaired node, or the end of the lease.
 //

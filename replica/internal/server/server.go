@@ -449,7 +449,7 @@ func (s *Server) tick() {
 		started := time.Now()
 		s.engine.Tick()
 		if time.Since(started) > uptime.TickInterval/2 {
-			// A tick visits every partition. With tens of thousands, the next one would be due immediately, and
+			// A tick may visit every partition. With tens of thousands, the next one would be due immediately, and
 			// requests would hardly ever get the mutex.
 			ticker.Reset(uptime.TickInterval)
 		}

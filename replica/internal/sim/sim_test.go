@@ -61,7 +61,7 @@ type simulation struct {
 	trace  io.Writer
 	// story is nil unless a script is running.
 	story *story
-	// isQuiet gives a random history long pauses, in which partitions fall asleep.
+	// isQuiet gives a random history long pauses, in which partitions sleep.
 	isQuiet bool
 	// keepsAwake makes every tick visit all partitions. sleeps counts the visits that were left out otherwise.
 	keepsAwake bool

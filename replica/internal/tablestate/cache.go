@@ -32,8 +32,8 @@ import (
 // older state than such a lookup. During the batch, the primary therefore looks up the changed keys. Once a lookup
 // may have responded with a part of the batch, the primary also looks up all scans.
 //
-// A read of many keys is atomic. It takes the rows that the cache has, and looks up the other keys. If one of those rows
-// may have changed before that lookup, it looks up all keys instead.
+// A read of many keys is atomic. It takes the rows that the cache has, and looks up the other keys. If one of those
+// rows may have changed before that lookup, it looks up all keys instead.
 //
 // The cache never decides that a record has expired. A read of an overdue record waits for the entry that expires it.
 

@@ -46,7 +46,7 @@ func (e *Evaluator) isDue(a alarm) bool {
 	return a.uptime <= e.clock.Now() || a.monotonic <= e.clock.Monotonic() || a.wall <= e.wallTime
 }
 
-// trySleep reports whether the primary falls asleep. It does so only right after expireOperations, which has then
+// trySleep reports whether the primary starts to sleep. It does so only right after expireOperations, which has
 // tidied its lists. A primary with frequent requests is thus examined only twice a second.
 func (p *partition) trySleep() bool {
 	e := p.evaluator
