@@ -5,13 +5,17 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"maps"
 	"math"
 	"os"
 	"path/filepath"
+	"slices"
+	"sync"
 	"testing"
 	"time"
 
 	"github.com/skshohagmiah/clusterkit/replica"
+	"github.com/skshohagmiah/clusterkit/replica/tableapi"
 )
 
 // restoreAs backs up the node, and restores one table under another name.
@@ -30,7 +34,7 @@ func TestTableCopy_AddsOnlyTheMissingKeys(t *testing.T) {
 	t.Parallel()
 	n := startTableNode(t)
 	many := make(map[string]testUser)
-	for i := range 2500 { // several pages
+	for i := range 2500 {
 		many[fmt.Sprint("many/", i)] = testUser{Name: "old"}
 	}
 	// JSON can carry neither this key, nor the score, nor the hash.
@@ -69,4 +73,43 @@ func TestTableCopy_AddsOnlyTheMissingKeys(t *testing.T) {
 	n.run(exitFailed, "has no table", "copy old nothing")
 	n.run(exitFailed, "has no table", "copy nothing users")
 	n.run(exitFailed, "to itself", "copy users users")
+}
+
+func TestTableCopy_CountsEachKeyOnceAcrossPagesAndConcurrentCopies(t *testing.T) {
+	t.Parallel()
+	n := startTableNode(t)
+	const total = 1<<15 + 100 // more than a page
+	all, kept := make(map[string]testUser), make(map[string]testUser)
+	for i := range total {
+		all[fmt.Sprint(i)] = testUser{Name: "old"}
+		if i%3 == 0 {
+			kept[fmt.Sprint(i)] = testUser{Name: "new"}
+		}
+	}
+	n.must(n.users.SetMany(n.ctx, all))
+	n.restoreAs("users", "old")
+	n.run(exitOK, "", "delete users --all")
+	n.must(n.users.SetMany(n.ctx, kept))
+
+	var results [2]tableapi.CopyResult
+	var copies sync.WaitGroup
+	for i := range results {
+		copies.Go(func() {
+			_, stdout, stderr := runCLI(n.ctx, "table", "copy", "old", "users", "-o", "json", "--addr", n.addr)
+			if err := json.Unmarshal([]byte(stdout), &results[i]); err != nil {
+				t.Error(err, stderr)
+			}
+		})
+	}
+	copies.Wait()
+
+	a, b := results[0], results[1]
+	if a.Copied+b.Copied != total-len(kept) || a.Copied+a.Skipped != total || b.Copied+b.Skipped != total {
+		t.Errorf("got %+v, want %d keys in each, and %d copies in all", results, total, total-len(kept))
+	}
+	maps.Copy(all, kept)
+	got, err := n.users.GetMany(n.ctx, slices.Collect(maps.Keys(all))...)
+	if err != nil || !maps.EqualFunc(got, all, func(a, b testUser) bool { return a.Name == b.Name }) {
+		t.Errorf("got %d keys and %v, want the %d new values, and the old ones elsewhere", len(got), err, len(kept))
+	}
 }

@@ -4,25 +4,15 @@ import (
 	"cmp"
 	"context"
 	"encoding/json"
-	"errors"
 	"fmt"
 	"maps"
 	"slices"
-
-	"golang.org/x/sync/errgroup"
 
 	"github.com/skshohagmiah/clusterkit/internal/topology"
 	"github.com/skshohagmiah/clusterkit/replica/internal/protocol"
 	"github.com/skshohagmiah/clusterkit/replica/internal/router"
 	"github.com/skshohagmiah/clusterkit/replica/internal/tableerr"
 	"github.com/skshohagmiah/clusterkit/replica/tablebackup"
-)
-
-const (
-	// maxRevertPartitions limits the partitions that one request writes to at the same time.
-	maxRevertPartitions = 64
-	// maxMergedBytes is the size up to which the writes for one partition share a log entry.
-	maxMergedBytes = 512 << 10
 )
 
 // Revert serves a tablebackup.RevertRequest with the rights of the client in ctx, and returns a RevertResponse. It
@@ -50,11 +40,13 @@ func (m *Manager) Revert(ctx context.Context, data json.RawMessage) (json.RawMes
 	if response.States, err = m.readStates(ctx, request.Reads); err != nil {
 		return nil, err
 	}
-	if err := m.writeConditionally(ctx, writes, request.Formats); err != nil {
+	merger := router.Merger{Router: m.router, Timeout: chunkTimeout, Formats: request.Formats}
+	if err := merger.Write(ctx, writes); err != nil {
 		return nil, err
 	}
 	for _, write := range writes {
-		response.Results = append(response.Results, write.result)
+		result := tablebackup.WriteResult{Conflict: write.IsRefused, Revision: write.Revision}
+		response.Results = append(response.Results, result)
 	}
 	return json.Marshal(response)
 }
@@ -78,35 +70,28 @@ func checkRevertedTables(t *topology.Topology, formats map[string]uint32) error 
 	return nil
 }
 
-// conditionalWrite is a tablebackup.RevertWrite with its result.
-type conditionalWrite struct {
-	mutations []protocol.Mutation
-	size      int
-	result    tablebackup.WriteResult
-}
-
 // parseRevert returns the writes of a request, or an error if a primary would refuse one.
-func parseRevert(request *tablebackup.RevertRequest) (writes []*conditionalWrite, _ error) {
+func parseRevert(request *tablebackup.RevertRequest) (writes []*router.ConditionalWrite, _ error) {
 	rows := slices.Clone(request.Reads)
 	var all []protocol.Mutation
 	for _, rowWrites := range request.Writes {
-		write := &conditionalWrite{}
+		write, size := &router.ConditionalWrite{}, 0
 		for _, row := range rowWrites {
 			tag, _ := protocol.HashTag(string(row.Key))
 			if first, _ := protocol.HashTag(string(rowWrites[0].Key)); tag != first {
 				return nil, fmt.Errorf("one write has the hash tags %.100q and %.100q", first, tag)
 			}
 			rows = append(rows, row.Row)
-			write.mutations = append(write.mutations, conditionalMutation(row))
-			write.size += row.Size()
+			write.Mutations = append(write.Mutations, conditionalMutation(row))
+			size += row.Size()
 		}
-		isTooLarge := len(rowWrites) > tablebackup.MaxRevertRows || write.size > tablebackup.MaxRevertBytes
+		isTooLarge := len(rowWrites) > tablebackup.MaxRevertRows || size > tablebackup.MaxRevertBytes
 		if len(rowWrites) == 0 || isTooLarge {
 			return nil, fmt.Errorf("one write has %d rows and %d bytes: send 1 to %d rows with at most %d bytes",
-				len(rowWrites), write.size, tablebackup.MaxRevertRows, tablebackup.MaxRevertBytes)
+				len(rowWrites), size, tablebackup.MaxRevertRows, tablebackup.MaxRevertBytes)
 		}
 		writes = append(writes, write)
-		all = append(all, write.mutations...)
+		all = append(all, write.Mutations...)
 	}
 	for _, row := range rows {
 		if _, found := request.Formats[row.Table]; !found {
@@ -156,63 +141,4 @@ func (m *Manager) readStates(ctx context.Context, rows []tablebackup.Row) ([]tab
 		states[i] = *found[protocol.Key{Table: row.Table, Name: string(row.Key)}]
 	}
 	return states, nil
-}
-
-// writeConditionally sets the result of each write.
-func (m *Manager) writeConditionally(ctx context.Context, writes []*conditionalWrite, formats map[string]uint32) error {
-	routes, err := m.router.Routes(ctx)
-	if err != nil {
-		return err
-	}
-	byShard := make(map[router.Shard][]*conditionalWrite)
-	for _, write := range writes {
-		shard := router.ShardOf(routes, write.mutations[0].Key.Name)
-		byShard[shard] = append(byShard[shard], write)
-	}
-	group, ctx := errgroup.WithContext(ctx)
-	group.SetLimit(maxRevertPartitions)
-	for shard, merged := range byShard {
-		group.Go(func() error { return m.writeMerged(ctx, shard, merged, formats) })
-	}
-	return group.Wait()
-}
-
-// writeMerged sends the writes for one partition as one, which is far cheaper than a log entry for each. If that is too
-// large or has a conflict, it tries each half. One conflict among 256 writes thus costs 16 further requests.
-func (m *Manager) writeMerged(
-	ctx context.Context, shard router.Shard, writes []*conditionalWrite, formats map[string]uint32,
-) error {
-	var mutations []protocol.Mutation
-	size := 0
-	for _, write := range writes {
-		mutations = append(mutations, write.mutations...)
-		size += write.size
-	}
-	if len(writes) == 1 || (len(mutations) <= protocol.MaxItems && size <= maxMergedBytes) {
-		request := protocol.Request{Op: protocol.OpWrite, Write: protocol.Write{
-			Calls: []protocol.Call{m.router.NewCall(ctx, "", 0)}, Scope: mutations[0].Key, Mutations: mutations,
-		}}
-		for table := range request.Tables {
-			request.Formats = request.Formats.Plus(formats[table])
-		}
-		response, err := m.send(ctx, shard, &request)
-		isConflict := errors.Is(err, tableerr.ErrConditionFailed)
-		switch {
-		case errors.Is(err, tableerr.ErrSplit):
-			// If an attempt has reached the parent, the conditions turn the repetition into a conflict.
-			return m.writeConditionally(ctx, writes, formats)
-		case err != nil && !isConflict:
-			return err
-		case !isConflict || len(writes) == 1:
-			for _, write := range writes {
-				write.result = tablebackup.WriteResult{Conflict: isConflict, Revision: response.Revision}
-			}
-			return nil
-		}
-	}
-	half := len(writes) / 2
-	if err := m.writeMerged(ctx, shard, writes[:half], formats); err != nil {
-		return err
-	}
-	return m.writeMerged(ctx, shard, writes[half:], formats)
 }

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/skshohagmiah/clusterkit/replica/internal/protocol"
+	"github.com/skshohagmiah/clusterkit/replica/internal/router"
 	"github.com/skshohagmiah/clusterkit/replica/tablebackup"
 )
 
@@ -14,7 +15,7 @@ func rowWrite(table, key string, content *tablebackup.RowContent) tablebackup.Ro
 	return tablebackup.RowWrite{Row: tablebackup.Row{Table: table, Key: []byte(key)}, Content: content}
 }
 
-func parseWrites(writes ...tablebackup.RevertWrite) ([]*conditionalWrite, error) {
+func parseWrites(writes ...tablebackup.RevertWrite) ([]*router.ConditionalWrite, error) {
 	return parseRevert(&tablebackup.RevertRequest{Formats: map[string]uint32{"stock": 1}, Writes: writes})
 }
 
@@ -36,7 +37,7 @@ func TestRevert_LargestWriteFitsAPartition(t *testing.T) {
 		t.Fatal(err)
 	}
 	request := protocol.Request{Op: protocol.OpWrite, Write: protocol.Write{
-		Calls: make([]protocol.Call, 1), Mutations: writes[0].mutations,
+		Calls: make([]protocol.Call, 1), Mutations: writes[0].Mutations,
 	}}
 	if err := request.Validate(); err != nil {
 		t.Error(err)

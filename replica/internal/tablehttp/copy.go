@@ -6,7 +6,10 @@ import (
 	"context"
 	"fmt"
 	"net/http"
-	"net/url"
+	"sync/atomic"
+	"time"
+
+	"golang.org/x/sync/errgroup"
 
 	"github.com/skshohagmiah/clusterkit/internal/topology"
 	"github.com/skshohagmiah/clusterkit/replica/internal/policy"
@@ -14,6 +17,17 @@ import (
 	"github.com/skshohagmiah/clusterkit/replica/internal/rawtable"
 	"github.com/skshohagmiah/clusterkit/replica/internal/tableerr"
 	"github.com/skshohagmiah/clusterkit/replica/tableapi"
+)
+
+const (
+	// A page of a copy ends after copyPageKeys, or with the first batch after copyPageTime.
+	copyPageKeys = 1 << 15
+	copyPageTime = time.Second
+	// A batch is complete with copyBatchKeys or copyBatchBytes.
+	copyBatchKeys  = 1 << 13
+	copyBatchBytes = 2 << 20
+	// copyBatchesInFlight is how many batches a copy writes while it reads the next one.
+	copyBatchesInFlight = 2
 )
 
 // ServeCopy serves a request to the node's own HTTP API that copies one page of keys to a table, unless it has them.
@@ -29,20 +43,19 @@ func ServeCopy(w http.ResponseWriter, r *http.Request, db *rawtable.DB, from, to
 	if err := checkParameters(query, "from", "prefix", "cursor"); err != nil {
 		return err
 	}
-	release, err := policy.ReserveBytes(r.Context(), maxListBytes)
+	keys, err := parsePage(query, copyPageKeys, copyPageKeys)
+	if err != nil {
+		return err
+	}
+	release, err := policy.ReserveBytes(r.Context(), (copyBatchesInFlight+1)*copyBatchBytes)
 	if err != nil {
 		return err
 	}
 	defer release()
-	records, cursor, err := readCopyPage(r.Context(), openRecorded(db, from), query)
+	result, err := copyPage(r.Context(), openRecorded(db, from), openRecorded(db, to), keys)
 	if err != nil {
-		return err
+		return tableerr.AfterChanges(result.Copied, err)
 	}
-	copied, err := openRecorded(db, to).AddMissing(r.Context(), records)
-	if err != nil {
-		return tableerr.AfterChanges(copied, err)
-	}
-	result := tableapi.CopyResult{Copied: copied, Skipped: len(records) - copied, Cursor: cursor}
 	return writeJSON(w, http.StatusOK, result)
 }
 
@@ -65,28 +78,51 @@ func checkCopy(from, to *topology.Table) error {
 	return nil
 }
 
-// readCopyPage returns the records that a request selects, and the cursor of the next page if there is one.
+// copyPage copies the first keys of a range. After an error, only the number of copied keys is valid.
+func copyPage(ctx context.Context, from, to *rawtable.Table, keys protocol.Range) (tableapi.CopyResult, error) {
+	var copied atomic.Int64
+	read := 0
+	writes, ctx := errgroup.WithContext(ctx)
+	writes.SetLimit(copyBatchesInFlight)
+	cursor, err := readCopyPage(ctx, from, keys, func(batch []protocol.Record) {
+		read += len(batch)
+		writes.Go(func() error {
+			added, err := to.AddMissing(ctx, batch)
+			copied.Add(int64(added))
+			return err
+		})
+	})
+	err = cmp.Or(writes.Wait(), err) // A failed write also ends the scan.
+	count := int(copied.Load())
+	return tableapi.CopyResult{Copied: count, Skipped: read - count, Cursor: cursor}, err
+}
+
+// readCopyPage passes the records of a page to write in batches. It returns the cursor of the next page, if any.
 func readCopyPage(
-	ctx context.Context, table *rawtable.Table, query url.Values,
-) (records []protocol.Record, cursor string, _ error) {
-	keys, err := parsePage(query, maxListEntries, maxListEntries)
-	if err != nil {
-		return nil, "", err
-	}
-	limit := keys.Limit
+	ctx context.Context, table *rawtable.Table, keys protocol.Range, write func([]protocol.Record),
+) (cursor string, _ error) {
+	started, remaining := time.Now(), keys.Limit
 	keys.Limit++ // One more record shows whether there is another page.
+	var batch []protocol.Record
 	size := 0
 	for record, err := range table.Scan(ctx, keys) {
 		if err != nil {
-			return nil, "", err
+			return "", err
 		}
-		size += len(record.Name) + len(record.Value)
-		if len(records) == limit || size > maxListBytes { // One record is always smaller than that.
-			return records, pageCursor(&keys, records[len(records)-1].Name), nil
+		if remaining == 0 || len(batch) == copyBatchKeys || size >= copyBatchBytes {
+			lastKey := batch[len(batch)-1].Name
+			write(batch)
+			if remaining == 0 || time.Since(started) >= copyPageTime {
+				return pageCursor(&keys, lastKey), nil
+			}
+			batch, size = make([]protocol.Record, 0, len(batch)), 0
 		}
 		kept := *record
 		kept.Value = bytes.Clone(record.Value) // It would keep the whole response of its partition in memory.
-		records = append(records, kept)
+		batch = append(batch, kept)
+		size += len(record.Name) + len(record.Value)
+		remaining--
 	}
-	return records, "", nil
+	write(batch)
+	return "", nil
 }
