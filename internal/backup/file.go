@@ -20,7 +20,9 @@ import (
 	"fmt"
 	"hash"
 	"io"
+	"net"
 	"regexp"
+	"sync"
 	"time"
 
 	"github.com/skshohagmiah/clusterkit/http/api"
@@ -28,6 +30,7 @@ import (
 	"github.com/skshohagmiah/clusterkit/internal/topology"
 	"github.com/skshohagmiah/clusterkit/internal/util/setting"
 	"github.com/skshohagmiah/clusterkit/internal/version"
+	"github.com/skshohagmiah/clusterkit/replica/tablebackup"
 )
 
 // fileFormat is the version that the CLI writes, and the only one that it reads.
@@ -100,7 +103,8 @@ func (w *Writer) Add(chunk Chunk) error {
 		return w.encoder.Encode(chunk) // It puts the data on one line, but is slow.
 	}
 	store, _ := json.Marshal(chunk.Store) // A string always has a JSON form.
-	_, err := fmt.Fprintf(w.out, `{"store":%s,"data":%s}`+"\n", store, chunk.Data)
+	line := net.Buffers{fmt.Appendf(nil, `{"store":%s,"data":`, store), chunk.Data, []byte("}\n")}
+	_, err := line.WriteTo(w.out)
 	return err
 }
 
@@ -115,8 +119,9 @@ func (w *Writer) Finish() error {
 const maxLineBytes = 4*topology.MaxDataBytes + 16<<20
 
 // Read makes one pass over a file, and returns its header and its checksum in hexadecimal. It calls onChunk for
-// each chunk, before it has verified the file, and stops at the first error. It holds one chunk in memory at a time.
-// The file may be compressed with gzip, or be in UTF-16. An invalid file results in ErrDamaged or ErrUnsupported.
+// each chunk, before it has verified the file, and stops at the first error. The chunk's data need not be JSON then,
+// and is valid only during the call. The file may be compressed with gzip, or be in UTF-16. An invalid file results in
+// ErrDamaged or ErrUnsupported.
 func Read(file io.Reader, onChunk func(Chunk) error) (header Header, checksum string, err error) {
 	header, lines, err := readHeader(file)
 	if err != nil {
@@ -133,11 +138,11 @@ func readHeader(file io.Reader) (header Header, lines *recordScanner, err error)
 	}
 	text := bufio.NewReader(file)
 	mark, _ := text.Peek(2) // The scanner meets an error again.
-	lines = &recordScanner{
-		lines:   bufio.NewScanner(setting.Decode(text)),
-		isUTF16: string(mark) == "\xff\xfe" || string(mark) == "\xfe\xff",
+	lines = &recordScanner{isUTF16: string(mark) == "\xff\xfe" || string(mark) == "\xfe\xff"}
+	if file = text; !bytes.HasPrefix(mark, []byte("{")) { // Decode reads in small pieces.
+		file = setting.Decode(text)
 	}
-	lines.lines.Buffer(nil, maxLineBytes)
+	lines.lines = newLineScanner(file)
 	var firstErr error // Messages before the header may have braces too.
 	for records := 0; records < maxRecordsBeforeHeader && lines.scan(); records++ {
 		if header, err = parseHeader(lines.record); err == nil || bytes.HasPrefix(lines.record, headerStart) {
@@ -177,6 +182,22 @@ type recordScanner struct {
 	line   int
 	// fault is an error other than that of lines.
 	fault error
+}
+
+// newLineScanner returns a scanner that searches each byte only once, however many reads a line takes.
+func newLineScanner(text io.Reader) *bufio.Scanner {
+	lines := bufio.NewScanner(text)
+	lines.Buffer(nil, maxLineBytes)
+	searched := 0
+	lines.Split(func(data []byte, atEOF bool) (int, []byte, error) {
+		if !atEOF && bytes.IndexByte(data[searched:], '\n') < 0 {
+			searched = len(data)
+			return 0, nil, nil
+		}
+		searched = 0
+		return bufio.ScanLines(data, atEOF)
+	})
+	return lines
 }
 
 // scan advances to the next record. It returns false after an error, at the end, or after maxSkippedLines.
@@ -272,25 +293,41 @@ func readChunks(lines *recordScanner, keys int, onChunk func(Chunk) error) (chec
 	hashLine()
 	found := trailer{Keys: keys}
 	for lines.scan() {
-		var record struct {
-			Chunk
-			End *trailer `json:"end"`
-		}
-		if err := json.Unmarshal(lines.record, &record); err != nil {
+		record, err := parseRecord(lines.record)
+		if err != nil {
 			return "", damaged("line %d: %v", lines.line, cmp.Or(lines.err(), err))
 		}
 		if record.End != nil {
 			found.SHA256 = hex.EncodeToString(sum.Sum(nil))
 			return found.SHA256, checkEnd(lines, *record.End, found)
 		}
-		hashLine()
 		found.Chunks++
-		if err := onChunk(record.Chunk); err != nil {
+		var hashing sync.WaitGroup
+		hashing.Go(hashLine)
+		err = onChunk(record.Chunk)
+		if hashing.Wait(); err != nil {
 			return "", err
 		}
 	}
 	return "", damaged("it ends after %d chunks without a trailer (%v)",
 		found.Chunks, cmp.Or(lines.err(), io.EOF))
+}
+
+// record is a value after the header: a chunk, or the trailer.
+type record struct {
+	Chunk
+	End *trailer `json:"end"`
+}
+
+// parseRecord leaves the data of a chunk to the checksum, and to the code that decodes it.
+func parseRecord(text []byte) (r record, err error) {
+	envelope, data, ok := tablebackup.CutData(text)
+	if ok && json.Unmarshal(envelope, &r) == nil && r.End == nil {
+		r.Data = data
+		return r, nil
+	}
+	err = json.Unmarshal(text, &r)
+	return r, err
 }
 
 func checkEnd(lines *recordScanner, want, found trailer) error {

@@ -43,7 +43,7 @@ func encodeBackup(t *testing.T, chunks []Chunk) string {
 func decodeBackup(t *testing.T, file string) (header Header, chunks []Chunk, err error) {
 	t.Helper()
 	header, _, err = Read(strings.NewReader(file), func(c Chunk) error {
-		chunks = append(chunks, c)
+		chunks = append(chunks, Chunk{c.Store, slices.Clone(c.Data)})
 		return nil
 	})
 	return header, chunks, err

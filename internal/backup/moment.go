@@ -3,6 +3,7 @@ package backup
 // This file restores a moment of an archive. It merges the archive's files into an ordinary backup, and restores that.
 
 import (
+	"bytes"
 	"cmp"
 	"context"
 	"encoding/json"
@@ -163,7 +164,9 @@ func sourceReader(
 			visits.SetLimit(1)
 			_, err = readChunks(lines, len(header.Data), func(chunk Chunk) error {
 				next := func() error { return onOther(chunk) }
-				if chunk.Store == topology.TableStore {
+				if chunk.Store != topology.TableStore {
+					chunk.Data = bytes.Clone(chunk.Data)
+				} else {
 					tables, err := tablebackup.Parse(chunk.Data)
 					if err != nil {
 						return err

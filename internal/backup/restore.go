@@ -137,13 +137,6 @@ func (r *Restoration) publishTables(ctx context.Context) error {
 	}
 }
 
-func (r *Restoration) writeTables(ctx context.Context) error {
-	if len(r.Plan.Tables) == 0 {
-		return nil
-	}
-	return r.readAgain(ctx, topology.TableStore, func(c Chunk) error { return r.writeChunk(ctx, c) })
-}
-
 // readAgain reads the verified file again, and calls send for the chunks of one store.
 func (r *Restoration) readAgain(ctx context.Context, store string, send func(Chunk) error) error {
 	if _, err := r.file.Seek(0, io.SeekStart); err != nil {
@@ -165,18 +158,6 @@ func (r *Restoration) readAgain(ctx context.Context, store string, send func(Chu
 		return r.fileChanged()
 	}
 	return nil
-}
-
-func (r *Restoration) writeChunk(ctx context.Context, chunk Chunk) error {
-	exported, err := tablebackup.Parse(chunk.Data)
-	if err != nil {
-		return err
-	}
-	request, items, err := r.Plan.Convert(exported)
-	if err != nil || items == 0 {
-		return err
-	}
-	return r.postTables(ctx, request)
 }
 
 // postTables sends a request of the plan, unless the plan has no tables.

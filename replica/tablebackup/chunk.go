@@ -14,13 +14,11 @@
 package tablebackup
 
 import (
-	"encoding/json"
 	"fmt"
 	"strings"
 	"time"
 
 	"github.com/skshohagmiah/clusterkit/internal/topology"
-	"github.com/skshohagmiah/clusterkit/internal/version"
 )
 
 // Version is the value of Chunk.Format.
@@ -160,21 +158,4 @@ type Restore struct {
 	RaisesTokens bool `json:"raises_tokens,omitempty"`
 	// BackupTime is when the export began, or zero. In a table with WallClockTTL, Entry.Remaining counts from it.
 	BackupTime time.Time `json:"backup_time,omitzero"`
-}
-
-// Parse decodes a chunk. The error is version.ErrIncompatible if it has another version.
-func Parse(data []byte) (*Chunk, error) {
-	var chunk Chunk
-	err := json.Unmarshal(data, &chunk)
-	// Another version may have other types. Unmarshal still decodes the fields that fit.
-	if err == nil || chunk.Format != 0 {
-		const subject = "the backup's tables have format version"
-		if err := version.Only(Version).Check(subject, chunk.Format); err != nil {
-			return nil, err
-		}
-	}
-	if err != nil {
-		return nil, fmt.Errorf("the chunk is not from a backup of tables: %w", err)
-	}
-	return &chunk, nil
 }

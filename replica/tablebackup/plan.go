@@ -1,10 +1,12 @@
 package tablebackup
 
 import (
+	"bytes"
 	"cmp"
 	"crypto/rand"
 	"crypto/sha256"
 	"encoding/hex"
+	"encoding/json"
 	"errors"
 	"fmt"
 	"slices"
@@ -42,6 +44,8 @@ type Plan struct {
 	options Options
 	// newNames is indexed by the names in the backup.
 	newNames map[string]string
+	// isFiltered has the values of Snapshot.Version for which the plan omits or renames some keys.
+	isFiltered map[uint64]bool
 	// id is Restore.ID.
 	id string
 }
@@ -77,6 +81,14 @@ func (s *Summary) Plan(options Options) (*Plan, error) {
 		table.Name = cmp.Or(options.As, source)
 		p.Tables = append(p.Tables, table)
 		p.newNames[source] = table.Name
+	}
+	p.isFiltered = make(map[uint64]bool)
+	for version, sizes := range s.sizes {
+		for table := range sizes {
+			if name, selected := p.newNames[table]; !selected || name != table || !s.isCurrent(table, version) {
+				p.isFiltered[version] = true
+			}
+		}
 	}
 	return p, nil
 }
@@ -134,9 +146,42 @@ func (p *Plan) Convert(exported *Chunk) (request *Chunk, items int64, err error)
 		}
 	}
 	return &Chunk{
-		Format: Version, Parts: append([]Part{{Entries: packer.Bytes()}}, pieces...),
-		Restore: Restore{Step: StepWrite, ID: p.id, BackupTime: p.options.BackupTime},
+		Format: Version, Parts: append([]Part{{Entries: packer.Bytes()}}, pieces...), Restore: p.writeStep(),
 	}, items, nil
+}
+
+func (p *Plan) writeStep() Restore {
+	return Restore{Step: StepWrite, ID: p.id, BackupTime: p.options.BackupTime}
+}
+
+// AppendWrite is Convert for the JSON forms. It appends nothing if the chunk has no selected items. isOrdered means
+// that the request has parts of state machines, so that all earlier requests of that kind must have succeeded.
+func (p *Plan) AppendWrite(b, exported []byte) (_ []byte, isOrdered bool, _ error) {
+	members, isObject := bytes.CutSuffix(exported, []byte("}"))
+	if outline := parseOutline(exported); isObject && outline != nil && p.takesWhole(outline) {
+		step, err := json.Marshal(p.writeStep())
+		return slices.Concat(b, members, []byte(`,"restore":`), step, []byte("}")), false, err
+	}
+	chunk, err := Parse(exported)
+	if err != nil {
+		return b, false, err
+	}
+	request, items, err := p.Convert(chunk)
+	if err != nil || items == 0 {
+		return b, false, err
+	}
+	data, err := json.Marshal(request)
+	return append(b, data...), len(request.Parts) > 1, err
+}
+
+// takesWhole reports whether a chunk has only keys, and Convert would keep each as it is.
+func (p *Plan) takesWhole(exported *Chunk) bool {
+	needsConversion := func(part Part) bool {
+		snapshot := part.Snapshot
+		return !p.summary.complete[snapshot.ID] || p.isFiltered[snapshot.Version] || snapshot.Machine.Name != "" ||
+			len(part.Archive) > 0 || len(part.Commands) > 0
+	}
+	return exported.Catalog == nil && !slices.ContainsFunc(exported.Parts, needsConversion)
 }
 
 // Publish returns the request that completes the restore.

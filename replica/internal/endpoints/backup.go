@@ -4,12 +4,14 @@ import (
 	"bytes"
 	"encoding/json"
 	"fmt"
+	"io"
 	"net/http"
 	"time"
 
 	ckhttp "github.com/skshohagmiah/clusterkit/http"
 	"github.com/skshohagmiah/clusterkit/internal/auth/access"
 	"github.com/skshohagmiah/clusterkit/internal/topology"
+	"github.com/skshohagmiah/clusterkit/replica/tablebackup"
 )
 
 // backupChunk is one chunk of a backup.
@@ -88,12 +90,8 @@ func (s server) importBackup(w http.ResponseWriter, r *http.Request) error {
 		return err
 	}
 	defer release()
-	var chunk struct {
-		backupChunk
-		// Revert is a tablebackup.RevertRequest, which takes the place of Data.
-		Revert json.RawMessage `json:"revert"`
-	}
-	if err := ckhttp.DecodeJSON(w, r, &chunk, maxBackupChunkBytes); err != nil {
+	chunk, err := decodeImport(w, r)
+	if err != nil {
 		return err
 	}
 	if chunk.Store != topology.TableStore {
@@ -113,4 +111,28 @@ func (s server) importBackup(w http.ResponseWriter, r *http.Request) error {
 		return err
 	}
 	return ckhttp.WriteOK(w, map[string]json.RawMessage{"revert": response})
+}
+
+// importRequest is the body of POST /backup.
+type importRequest struct {
+	backupChunk
+	// Revert is a tablebackup.RevertRequest, which takes the place of Data.
+	Revert json.RawMessage `json:"revert"`
+}
+
+// decodeImport is ckhttp.DecodeJSON, except that it leaves the check of Data to the import if it can.
+func decodeImport(w http.ResponseWriter, r *http.Request) (request importRequest, err error) {
+	var body bytes.Buffer
+	body.Grow(int(min(max(r.ContentLength, 0), maxBackupChunkBytes)) + bytes.MinRead)
+	rest := ckhttp.LimitBody(w, r, maxBackupChunkBytes)
+	_, err = body.ReadFrom(rest)
+	envelope, data, isCut := tablebackup.CutData(body.Bytes())
+	if isCut = isCut && err == nil && string(envelope) == `{"store":"`+topology.TableStore+`"}`; isCut {
+		body = *bytes.NewBuffer(envelope)
+	}
+	r.Body = io.NopCloser(io.MultiReader(&body, rest)) // rest repeats its error.
+	if err = ckhttp.DecodeJSON(w, r, &request, maxBackupChunkBytes); isCut {
+		request.Data = data
+	}
+	return request, err
 }

@@ -1,0 +1,84 @@
+package backup
+
+// This file writes the chunks of the tables and state machines.
+//
+// Each key is in only one chunk that a restore sends, and the tables stay hidden until all chunks have succeeded. So
+// the order of the keys cannot matter, and several chunks are in flight. The pieces and commands of a state machine go
+// into a log, so they keep their order.
+
+import (
+	"cmp"
+	"context"
+	"sync"
+	"sync/atomic"
+
+	"golang.org/x/sync/errgroup"
+
+	"github.com/skshohagmiah/clusterkit/internal/adminclient"
+	"github.com/skshohagmiah/clusterkit/internal/topology"
+)
+
+// chunksInFlight limits the concurrent requests of a restore, and thus its memory.
+const chunksInFlight = 6
+
+func (r *Restoration) writeTables(ctx context.Context) error {
+	if len(r.Plan.Tables) == 0 {
+		return nil
+	}
+	sender := chunkSender{client: *r.client}
+	sends, ctx := errgroup.WithContext(ctx)
+	sends.SetLimit(chunksInFlight)
+	err := r.readAgain(ctx, topology.TableStore, func(chunk Chunk) error {
+		start := []byte(`{"store":"` + topology.TableStore + `","data":`)
+		body, isOrdered, err := r.Plan.AppendWrite(start, chunk.Data)
+		if err != nil || len(body) == len(start) {
+			return err
+		}
+		body = append(body, '}')
+		if isOrdered {
+			return sender.send(ctx, body)
+		}
+		sends.Go(func() error { return sender.send(ctx, body) })
+		return nil
+	})
+	err = cmp.Or(sends.Wait(), err) // A failed request also ends the reading.
+	*r.client = sender.client
+	return err
+}
+
+// chunkSender sends the requests of a restore. Its method may be called concurrently.
+type chunkSender struct {
+	// mu protects client, which has the node that responded last. Each request changes nodes in a copy.
+	mu     sync.Mutex
+	client adminclient.Batch
+	// isOverloaded means that a node has lacked room for a request, as under a low limit for the client's bytes. From
+	// then on, each attempt locks turns for itself.
+	isOverloaded atomic.Bool
+	turns        sync.RWMutex
+}
+
+func (s *chunkSender) send(ctx context.Context, body []byte) error {
+	s.mu.Lock()
+	client := s.client
+	s.mu.Unlock()
+	err := client.Retry(ctx, func(ctx context.Context) error {
+		var turn sync.Locker = &s.turns
+		if !s.isOverloaded.Load() {
+			turn = s.turns.RLocker()
+		}
+		turn.Lock()
+		defer turn.Unlock()
+		u := client.Addr.Base.JoinPath("backup")
+		err := client.PostBytes(ctx, u, "application/json", body, new(adminclient.Result))
+		if adminclient.HasCode(err, "overloaded") {
+			s.isOverloaded.Store(true)
+		}
+		return err
+	})
+	if err == nil {
+		s.mu.Lock()
+		defer s.mu.Unlock()
+		s.client = client
+	}
+	return err
+}
