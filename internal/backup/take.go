@@ -1,15 +1,12 @@
 package backup
 
 import (
-	"bytes"
 	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
 	"fmt"
 	"io"
-	"net/http"
-	"sync"
 	"time"
 
 	"github.com/skshohagmiah/clusterkit/internal/adminclient"
@@ -37,20 +34,6 @@ type exporter struct {
 	out      io.Writer
 	now      func() time.Time
 	progress Progress
-	// bodies has the last two responses, the newer one first. Their pages point into them.
-	bodies [2]bytes.Buffer
-}
-
-// exportTimeout limits one attempt to get a page.
-const exportTimeout = 15 * time.Second
-
-// exportPage is the response of POST /backup/export.
-type exportPage struct {
-	Chunk
-	Next          string `json:"next"` // empty in the last page
-	Version       uint64 `json:"version"`
-	Revision      uint64 `json:"revision"`
-	OmitsOwnStore bool   `json:"omits_own_store"`
 }
 
 // writeBackup writes a full backup. A node that is cut off still serves its old metadata, but refuses an export.
@@ -91,49 +74,6 @@ func (x *exporter) writePartitions(ctx context.Context, selection tablebackup.Se
 	return x.writeFile(ctx, header, first, nil)
 }
 
-// export returns the page at a cursor. Its data is valid until the next call but one.
-func (x *exporter) export(ctx context.Context, cursor string) (page exportPage, err error) {
-	x.bodies[0], x.bodies[1] = x.bodies[1], x.bodies[0]
-	request, _ := json.Marshal(map[string]string{"from": cursor}) // A string always has a JSON form.
-	err = x.client.Retry(ctx, func(ctx context.Context) (err error) {
-		page, err = x.fetchPage(ctx, request, &x.bodies[0])
-		return err
-	})
-	// A node waits for a partition for longer than the command waits for the node, so no response gives that cause.
-	if _, isUnreachable := errors.AsType[*adminclient.UnreachableError](err); isUnreachable && ctx.Err() == nil {
-		err = fmt.Errorf("no node has completed the export: "+
-			`check "clusterkit status" for an offline partition or a lost quorum; the last attempt: %w`, err)
-	}
-	return page, err
-}
-
-// fetchPage makes one attempt of export.
-func (x *exporter) fetchPage(ctx context.Context, request []byte, body *bytes.Buffer) (page exportPage, _ error) {
-	ctx, cancel := context.WithTimeout(ctx, max(exportTimeout, x.client.HeaderTimeout))
-	defer cancel()
-	u := x.client.Addr.Base.JoinPath("backup/export")
-	resp, err := x.client.Send(ctx, http.MethodPost, u, bytes.NewReader(request),
-		http.Header{"Content-Type": {"application/json"}})
-	if err != nil {
-		return page, err
-	}
-	body.Reset()
-	_, err = body.ReadFrom(io.LimitReader(resp.Body, adminclient.MaxResponseBytes))
-	_ = resp.Body.Close() // It was only read.
-	if err != nil {
-		return page, fmt.Errorf("read response from %s: %w", u.Host, err)
-	}
-	// The data goes into the file unread. It is the only object in a page, so no other member can follow it here.
-	envelope, data, ok := tablebackup.CutData(body.Bytes())
-	if ok && resp.ContentLength == int64(body.Len()) && json.Unmarshal(envelope, &page) == nil {
-		page.Data = data
-		return page, nil
-	}
-	resp.Body = io.NopCloser(body)
-	err = adminclient.DecodeResponse(resp, &page)
-	return page, err
-}
-
 // writeFile writes the backup file: the header, the first page of the export, all pages that follow it, and the
 // store, unless that is nil.
 func (x *exporter) writeFile(ctx context.Context, header Header, page exportPage, store *storebackup.Source) error {
@@ -157,29 +97,6 @@ func (x *exporter) writeFile(ctx context.Context, header Header, page exportPage
 		}
 	}
 	return cmp.Or(file.Finish(), checkLastChunk(last))
-}
-
-// exportTables calls add for a page and all that follow it, each while it fetches the next. It returns the last chunk.
-func (x *exporter) exportTables(ctx context.Context, page exportPage, add func(Chunk) error) (last Chunk, err error) {
-	var fetching sync.WaitGroup
-	defer fetching.Wait()
-	ctx, cancel := context.WithCancel(ctx)
-	defer cancel()
-	for {
-		current := page
-		var fetchErr error
-		if current.Next != "" {
-			fetching.Go(func() { page, fetchErr = x.export(ctx, current.Next) })
-		}
-		if len(current.Data) > 0 { // A node without tables returns one empty page.
-			if err := add(current.Chunk); err != nil {
-				return last, err
-			}
-		}
-		if fetching.Wait(); fetchErr != nil || current.Next == "" {
-			return current.Chunk, fetchErr
-		}
-	}
 }
 
 // ErrIncomplete means that an intact backup lacks some snapshots of state machines.

@@ -3,6 +3,7 @@ package tablebackup
 import (
 	"errors"
 	"math"
+	"slices"
 	"time"
 
 	"google.golang.org/protobuf/encoding/protowire"
@@ -35,6 +36,9 @@ func (p *Packer) Add(e Entry) {
 		changedTable = e.Table
 		p.table = e.Table
 	}
+	if size := len(e.Key) + len(e.Value); size > cap(p.packed)-len(p.packed) {
+		p.Grow(size + len(p.packed)) // append would add only a quarter, and copy a page four times over.
+	}
 	p.packed = protowire.AppendString(p.packed, changedTable)
 	p.packed = protowire.AppendBytes(p.packed, e.Key)
 	p.packed = protowire.AppendBytes(p.packed, e.Value)
@@ -43,6 +47,9 @@ func (p *Packer) Add(e Entry) {
 	}
 	p.packed = protowire.AppendVarint(p.packed, protowire.EncodeBool(e.InheritsTTL))
 }
+
+// Grow makes room for that many further bytes.
+func (p *Packer) Grow(size int) { p.packed = slices.Grow(p.packed, size) }
 
 // Bytes returns the encoded entries.
 func (p *Packer) Bytes() []byte { return p.packed }

@@ -93,6 +93,9 @@ func backupEntry(table string, key []byte, r protocol.Record) tablebackup.Entry 
 
 func (p *tablePager) readPage(_ context.Context, position protocol.Export) (protocol.Response, error) {
 	var packer tablebackup.Packer
+	if len(position.From) > 0 { // Only a large partition has a second page.
+		packer.Grow(exportPageBytes + exportPageBytes/4)
+	}
 	next, err := p.Read(position.From, exportPageBytes, func(stored, key []byte, r protocol.Record) {
 		if table, ok := p.names.of(stored); ok {
 			packer.Add(backupEntry(table, key, r))
