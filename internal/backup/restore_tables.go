@@ -13,6 +13,7 @@ import (
 	"sync/atomic"
 
 	"golang.org/x/sync/errgroup"
+	"golang.org/x/sync/semaphore"
 
 	"github.com/skshohagmiah/clusterkit/internal/adminclient"
 	"github.com/skshohagmiah/clusterkit/internal/topology"
@@ -25,7 +26,7 @@ func (r *Restoration) writeTables(ctx context.Context) error {
 	if len(r.Plan.Tables) == 0 {
 		return nil
 	}
-	sender := chunkSender{client: *r.client}
+	sender := chunkSender{client: *r.client, places: semaphore.NewWeighted(chunksInFlight)}
 	sends, ctx := errgroup.WithContext(ctx)
 	sends.SetLimit(chunksInFlight)
 	err := r.readAgain(ctx, topology.TableStore, func(chunk Chunk) error {
@@ -52,9 +53,9 @@ type chunkSender struct {
 	mu     sync.Mutex
 	client adminclient.Batch
 	// isOverloaded means that a node has lacked room for a request, as under a low limit for the client's bytes. From
-	// then on, each attempt locks turns for itself.
+	// then on, each attempt takes all places.
 	isOverloaded atomic.Bool
-	turns        sync.RWMutex
+	places       *semaphore.Weighted
 }
 
 func (s *chunkSender) send(ctx context.Context, body []byte) error {
@@ -62,12 +63,14 @@ func (s *chunkSender) send(ctx context.Context, body []byte) error {
 	client := s.client
 	s.mu.Unlock()
 	err := client.Retry(ctx, func(ctx context.Context) error {
-		var turn sync.Locker = &s.turns
-		if !s.isOverloaded.Load() {
-			turn = s.turns.RLocker()
+		places := int64(1)
+		if s.isOverloaded.Load() {
+			places = chunksInFlight
 		}
-		turn.Lock()
-		defer turn.Unlock()
+		if err := s.places.Acquire(ctx, places); err != nil {
+			return err
+		}
+		defer s.places.Release(places)
 		u := client.Addr.Base.JoinPath("backup")
 		err := client.PostBytes(ctx, u, "application/json", body, new(adminclient.Result))
 		if adminclient.HasCode(err, "overloaded") {

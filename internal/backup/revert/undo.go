@@ -8,6 +8,7 @@ import (
 	"math"
 	"slices"
 	"time"
+	"unicode/utf8"
 
 	"github.com/fxamacker/cbor/v2"
 
@@ -122,6 +123,9 @@ func checksum(sealed []byte, l *line) []byte {
 
 // normalize returns the generic value of a document as jq sees it. A missing document counts as null.
 func normalize(document json.RawMessage) (value any) {
+	if !bytes.ContainsRune(document, '\\') && bytes.HasPrefix(document, []byte(`"`)) && utf8.Valid(document) {
+		return string(bytes.Trim(bytes.TrimSpace(document), `"`)) // A decoder costs several times as much.
+	}
 	decoder := json.NewDecoder(bytes.NewReader(document))
 	decoder.UseNumber()
 	_ = decoder.Decode(&value) // The document is valid or empty.

@@ -183,6 +183,9 @@ func TestOperations_RejectInvalidRequests(t *testing.T) {
 		{"/tables/" + strings.Repeat("t", 16<<10) + "/drop", "", 414, "send at most"},
 		{"/tables/t/../u/drop", "", 404, "no such endpoint"},
 		{"/backup", `{"store":"other"}`, 400, "can be restored"},
+		{"/backup", `{"store":"other","data":{}}`, 400, "can be restored"},
+		{"/backup", `{"store":"replica","typo":1,"data":{}}`, 400, "typo"},
+		{"/backup", `{"store":"replica","data":{}}` + strings.Repeat(" ", 8<<20), 413, "more than"},
 	} {
 		tables := &fakeTables{}
 		w := do(newHandler(tables, anyone), "POST", tc.path, tc.body)
