@@ -554,8 +554,9 @@ paths:
         keys. The URL and the headers have at most 16 KiB.
 
         A watch of a prefix sends resync (drop your state), a put for each entry, and synced. Each change then follows as
-        put, delete or expire, and an error as failure. To resume, send the last id as Last-Event-ID or as cursor. Of the
-        events that are sent together, only the last has an id. If an id is too old, the stream starts with resync.
+        put, delete or expire, and an error as failure. To resume, send the last id as Last-Event-ID or as cursor. If it
+        is too old, the stream starts with resync. If the watch covers more than 128 partitions, only the last of the
+        events that are sent together has an id, and resuming may repeat the others.
         Without a hash tag, a cursor grows by 5 to 12 bytes per partition, so
         give a proxy the same header limit as the server. A comment line comes every 15 s, and a client that stops
         reading for a minute is disconnected. A watch of one key has no cursors, and may skip all but the latest state.

@@ -42,7 +42,10 @@ func (s webShop) expectMany(t *testing.T, status int, want, line, body string, h
 		if result.Value != nil {
 			word += "=" + string(result.Value)
 		}
-		for _, part := range []string{result.Outcome, map[bool]string{true: "missing"}[result.Missing], result.Error.Code} {
+		if result.Missing {
+			word += ":missing"
+		}
+		for _, part := range []string{result.Outcome, result.Error.Code} {
 			if part != "" {
 				word += ":" + part
 			}
@@ -90,8 +93,8 @@ func checkManyShapes(t *testing.T, shop webShop) {
 func checkManyRefusals(t *testing.T, shop webShop) {
 	const keys, valid = "/tables/orders/keys", `{"r":"1"}`
 	for _, body := range []string{
-		``, `null`, `"r"`, `["r"]`, `{"r":"1"`, `{"r":"1",}`, `{"r":"1"}{}`, `{"r":"1","\u0072":"2"}`, `{"r":"1","":"2"}`,
-		"{\"r\":\"1\",\"\xff\":\"2\"}", `{"r":"1","\ud83d":"2"}`,
+		``, `null`, `"r"`, `["r"]`, `{"r":"1"`, `{"r":"1",}`, `{"r":"1"}{}`, `{"r":"1","\u0072":"2"}`,
+		`{"r":"1","":"2"}`, "{\"r\":\"1\",\"\xff\":\"2\"}", `{"r":"1","\ud83d":"2"}`,
 	} {
 		shop.expect(t, 400, "invalid_request", "PUT "+keys, body)
 	}
@@ -140,6 +143,7 @@ func checkManyValues(t *testing.T, shop webShop) {
 		t.Errorf("got %+v and %v, want the secret", cart, err)
 	}
 	shop.expectMany(t, 400, "v:refused:invalid_value", "PUT /tables/orders/keys", `{"v":null}`)
+	shop.expectMany(t, 400, "v:refused:invalid_value", "PUT /tables/carts/keys", `{"v":{"weight":1,"weight":2}}`)
 
 	must(t, shop.orders.Set(t.Context(), "binary", "\xff"))
 	shop.expect(t, 500, "no_json", "PUT /orders/binary", `"text"`)
@@ -193,7 +197,7 @@ func checkManyLimits(t *testing.T, shop webShop) {
 		for _, result := range shop.many(t, 413, post, array) {
 			size += len(result.Value)
 			if result.Missing || (result.Value == nil) != (result.Error.Code == "too_large") {
-				t.Errorf("%s has a value of %d bytes and the error %q", result.Key, len(result.Value), result.Error.Code)
+				t.Errorf("%s has %d bytes and the error %q", result.Key, len(result.Value), result.Error.Code)
 			}
 		}
 		if size < 24<<20 || size > 32<<20 {
@@ -214,6 +218,38 @@ func TestServeHTTP_WritesManyBusyKeys(t *testing.T) {
 		body := shop.do(t.Context(), "POST /orders/?many=true", array).Body.String()
 		if strings.Count(body, `"value":"x"`) != 20 || strings.Count(body, `"ttl"`) != 1 {
 			t.Errorf("got %s, want 20 values, of which one has kept its TTL", body)
+		}
+	})
+}
+
+func TestServeHTTP_ReportsTrueOutcomesOfManyKeys(t *testing.T) {
+	runLab(t, 3, false, declareWebShop, func(l *lab[webShop]) {
+		t, shop := l.T, l.Running()[1].App
+		write := func(status int, value string) []manyResult {
+			object, _ := manyBodies("k", 50, value)
+			return shop.many(t, status, "PUT /orders/?many=true", object)
+		}
+		write(200, `"first"`)
+		l.Crash(2)
+		write(200, `"second"`) // It waits for the failover.
+
+		l.Crash(3)
+		object, array := manyBodies("k", 50, `"third"`)
+		response := shop.do(t.Context(), "PUT /orders/?many=true", object)
+		var failed struct{ Results []manyResult }
+		must(t, json.Unmarshal(response.Body.Bytes(), &failed))
+		if response.Code < 400 || len(failed.Results) != 50 {
+			t.Fatalf("without a quorum, got %d %.300s", response.Code, response.Body)
+		}
+		l.Start(2)
+		l.Start(3)
+		l.Healthy()
+		for i, read := range shop.many(t, 200, "POST /orders/?many=true", array) {
+			outcome := failed.Results[i].Outcome
+			want := map[string]string{"written": `"third"`, "refused": `"second"`}[outcome]
+			if outcome != "unknown" && string(read.Value) != want {
+				t.Errorf("%s was %s, but has the value %s", read.Key, outcome, read.Value)
+			}
 		}
 	})
 }

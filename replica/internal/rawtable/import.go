@@ -58,7 +58,7 @@ func (t *Table) Import(ctx context.Context, mutations []protocol.Mutation, resol
 }
 
 // UpdateMany stores under each of some valid and distinct keys what replace returns for its stored value. As with
-// Update, the result is stored only if the key has not changed meanwhile, and the key keeps its TTL setting unless the
+// Update, the result is stored only if the key is unchanged since the read. The key keeps its TTL setting unless the
 // options have a TTL. No other option applies. replace is called like a Resolve, and its error fails only its key.
 //
 // It is not atomic, but a key that the caller may not write fails all. The error is a tableerr.KeyErrors.

@@ -1,6 +1,9 @@
 package tablehttp
 
-import "sync"
+import (
+	"math/bits"
+	"sync"
+)
 
 // bufferPool reuses the memory of responses.
 type bufferPool struct {
@@ -30,4 +33,23 @@ func (p *bufferPool) release(buffer *[]byte) {
 		*buffer = (*buffer)[:0]
 		p.free.Put(buffer)
 	}
+}
+
+// sizedBuffers has a pool for each power of two. A request thus gets at most twice the memory that it has asked for.
+var sizedBuffers [24]sync.Pool
+
+// borrowBuffer returns an empty buffer for the JSON form of values with about the given size. After recycle,
+// another request may use it.
+func borrowBuffer(size int) (_ []byte, recycle func()) {
+	const usualOverhead = 128
+	size += usualOverhead
+	class := bits.Len(uint(size)) //#nosec G115 -- a size is positive
+	if class >= len(sizedBuffers) {
+		return make([]byte, 0, size), func() {}
+	}
+	buffer, ok := sizedBuffers[class].Get().(*[]byte)
+	if !ok {
+		buffer = new(make([]byte, 0, 1<<class))
+	}
+	return *buffer, func() { sizedBuffers[class].Put(buffer) }
 }

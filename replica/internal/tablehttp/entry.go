@@ -64,15 +64,12 @@ type shownValue struct {
 // appendValue appends a comma and the member "value", unless the value has no JSON form.
 func (t *Table) appendValue(b []byte, key string, stored []byte, forNodeAPI bool) (_ []byte, shown shownValue) {
 	const name = `,"value":`
-	if t.appendStored != nil {
-		if extended, err := t.appendStored(append(b, name...), stored); err == nil {
-			if t.valueType == valueTypeString && !utf8.Valid(stored) {
-				shown.exact = stored
-			}
+	if t.appendWhole != nil {
+		if extended, ok := t.appendWhole(append(b, name...), stored); ok {
 			return extended, shown
 		}
 	}
-	value, err := t.decode(key, true, stored)
+	value, err := t.decode(key, stored)
 	if err != nil {
 		return b, shownValue{err: err}
 	}

@@ -47,7 +47,7 @@ func modelOf(ctx context.Context, t *Table, record *protocol.Record, withValue b
 	if !withValue {
 		return entry
 	}
-	value, err := t.decode(record.Name, true, record.Value)
+	value, err := t.decode(record.Name, record.Value)
 	if err == nil {
 		if text := value.asString(); !utf8.ValidString(text) {
 			entry.ValueBase64 = []byte(text)

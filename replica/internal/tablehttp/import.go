@@ -166,14 +166,10 @@ func (t *Table) encodeLine(line *importLine, exists bool, stored []byte) ([]byte
 			return t.encodePlain(line.key, content)
 		}
 	}
-	current, err := t.decode(line.key, exists, stored)
-	if err != nil {
-		return nil, err
-	}
 	if line.exact != nil {
-		return current.replace(line.exact)
+		return t.encodeJSON(line.key, exists, stored, line.exact)
 	}
-	return current.replace(line.value)
+	return t.encodeJSON(line.key, exists, stored, line.value)
 }
 
 // write stores one row of each key, and sets the outcomes of all rows.

@@ -2,7 +2,6 @@ package tablehttp
 
 import (
 	"bytes"
-	"cmp"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -129,15 +128,25 @@ func (t *Table) serveGet(w http.ResponseWriter, r *http.Request, key string, que
 		return err
 	}
 	var record protocol.Record
-	var value jsonValue
-	err := t.raw.Get(r.Context(), key, rawtable.ReadOptions{}, func(found protocol.Record) (err error) {
+	err := t.raw.Get(r.Context(), key, rawtable.ReadOptions{}, func(found protocol.Record) error {
 		record = found
 		record.Name = key
-		value, err = t.decode(key, true, found.Value)
-		return err
+		return nil
 	})
 	if err != nil {
 		return err
+	}
+	body, recycle := borrowBuffer(len(record.Value))
+	defer recycle()
+	isShown := false
+	if t.appendWhole != nil && !query.Has("entry") {
+		body, isShown = t.appendWhole(body, record.Value)
+	}
+	var value jsonValue
+	if !isShown {
+		if value, err = t.decode(key, record.Value); err != nil {
+			return err
+		}
 	}
 	w.Header().Set("ETag", entityTag(record.Revision))
 	// Envoy would remove the ETag if it compressed the response.
@@ -152,11 +161,10 @@ func (t *Table) serveGet(w http.ResponseWriter, r *http.Request, key string, que
 		w.WriteHeader(http.StatusNotModified)
 		return nil
 	}
-	var body []byte
 	if query.Has("entry") {
-		body = t.appendEntry(r.Context(), nil, &record, true)
-	} else {
-		body, err = value.toJSON()
+		body = t.appendEntry(r.Context(), body, &record, true)
+	} else if !isShown {
+		body, err = value.appendJSON(body)
 	}
 	if err != nil {
 		return err
@@ -174,7 +182,9 @@ func (t *Table) servePut(w http.ResponseWriter, r *http.Request, key string, que
 	if err := checkParameters(query, "ttl"); err != nil {
 		return err
 	}
-	body, err := readBody(w, r, maxBodyBytes)
+	buffer, recycle := borrowBuffer(roomForBody(r, maxBodyBytes))
+	defer recycle()
+	body, err := readBodyInto(buffer, w, r, maxBodyBytes)
 	if err != nil {
 		return err
 	}
@@ -184,8 +194,8 @@ func (t *Table) servePut(w http.ResponseWriter, r *http.Request, key string, que
 			return err
 		}
 	}
-	return t.update(w, r, key, options, func(state *combiner.State, current jsonValue) error {
-		encoded, err := current.replace(body)
+	return t.update(w, r, key, options, func(state *combiner.State) error {
+		encoded, err := t.encodeJSON(key, state.Exists, state.Value, body)
 		if err == nil {
 			state.Set(encoded, state.TTL)
 		}
@@ -201,7 +211,12 @@ func (t *Table) serveDelete(w http.ResponseWriter, r *http.Request, key string, 
 	if preconditionsOf(r) == (preconditions{}) {
 		return finishWrite(w, t.raw.Delete(r.Context(), key, options))
 	}
-	return t.update(w, r, key, options, func(state *combiner.State, _ jsonValue) error {
+	return t.update(w, r, key, options, func(state *combiner.State) error {
+		if state.Exists { // A client cannot have decided by a value that this build cannot read.
+			if _, err := t.decode(key, state.Value); err != nil {
+				return err
+			}
+		}
 		state.Delete()
 		return nil
 	})
@@ -210,18 +225,17 @@ func (t *Table) serveDelete(w http.ResponseWriter, r *http.Request, key string, 
 // update applies a change if the request's preconditions hold, and responds.
 func (t *Table) update(
 	w http.ResponseWriter, r *http.Request, key string, options rawtable.WriteOptions,
-	change func(state *combiner.State, current jsonValue) error,
+	change func(*combiner.State) error,
 ) error {
 	conditions := preconditionsOf(r)
 	if err := conditions.validate(); err != nil {
 		return err
 	}
 	_, err := t.raw.Update(r.Context(), key, options, func(state *combiner.State) error {
-		current, err := t.decode(key, state.Exists, state.Value)
-		if err := cmp.Or(err, conditions.check(state)); err != nil {
+		if err := conditions.check(state); err != nil {
 			return err
 		}
-		return change(state, current)
+		return change(state)
 	})
 	return finishWrite(w, err)
 }
@@ -279,11 +293,20 @@ func bodyBytes(r *http.Request, limit int64) int64 {
 	return min(r.ContentLength, limit)
 }
 
-func readBody(w http.ResponseWriter, r *http.Request, limit int64) ([]byte, error) {
-	var body bytes.Buffer
+// roomForBody returns the capacity of the buffer in which to start reading a body.
+func roomForBody(r *http.Request, limit int64) int {
 	if isNodeAPI(r.Context()) && r.ContentLength > 0 { // Elsewhere, anyone might announce a body and never send it.
-		body.Grow(int(bodyBytes(r, limit)) + bytes.MinRead)
+		return int(bodyBytes(r, limit)) + bytes.MinRead
 	}
+	return bytes.MinRead
+}
+
+func readBody(w http.ResponseWriter, r *http.Request, limit int64) ([]byte, error) {
+	return readBodyInto(make([]byte, 0, roomForBody(r, limit)), w, r, limit)
+}
+
+func readBodyInto(empty []byte, w http.ResponseWriter, r *http.Request, limit int64) ([]byte, error) {
+	body := bytes.NewBuffer(empty)
 	_, err := body.ReadFrom(http.MaxBytesReader(w, r.Body, limit))
 	if tooLarge, ok := errors.AsType[*http.MaxBytesError](err); ok {
 		return nil, fmt.Errorf("%w: the body has more than %d bytes", tableerr.ErrTooLarge, tooLarge.Limit)

@@ -74,9 +74,9 @@ func readKeys(
 		tableerr.ErrInvalid, r.Method, err.Error())
 }
 
-// parseKeys also checks that the body is UTF-8, and that no object repeats a name.
+// parseKeys also checks that the body is UTF-8. It leaves repeated names to its callers and to the codec.
 func parseKeys(body []byte, opening jsontext.Kind) (keys []string, values [][]byte, _ error) {
-	decoder := jsontext.NewDecoder(bytes.NewBuffer(body))
+	decoder := jsontext.NewDecoder(bytes.NewBuffer(body), jsontext.AllowDuplicateNames(true))
 	if token, err := decoder.ReadToken(); err != nil || token.Kind() != opening {
 		return nil, nil, fmt.Errorf("it does not start with %s", opening)
 	}
@@ -116,8 +116,9 @@ const resultsStart = `{"results":[`
 
 // appendKey appends the start of a key's result.
 func appendKey(b []byte, key string) []byte {
-	b, err := jsontext.AppendQuote(append(b, `{"key":`...), key) // It is at most as long as in a request's body.
-	if err != nil {                                              // The key is not UTF-8.
+	// Unlike json.Marshal, this never makes a key longer than it was in the request's body.
+	b, err := jsontext.AppendQuote(append(b, `{"key":`...), key)
+	if err != nil { // The key is not UTF-8.
 		b = appendBase64(append(b, `,"key_base64":`...), []byte(key))
 	}
 	return b

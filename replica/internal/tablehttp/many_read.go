@@ -34,7 +34,9 @@ func (t *Table) serveReadMany(
 	}
 	read := newManyRead(t, keys, held)
 	read.fetch(r.Context())
-	results := read.appendResults(r.Context(), []byte(resultsStart))
+	buffer, recycle := borrowBuffer(read.expectedBytes())
+	defer recycle()
+	results := read.appendResults(r.Context(), append(buffer, resultsStart...))
 	writeResults(w, r, results, summarize(read.keys, read.failures))
 	return nil
 }
@@ -130,14 +132,17 @@ func (m *manyRead) keep(key string, record *protocol.Record) error {
 	return nil
 }
 
-// appendResults appends the result of each key. It adds the keys whose entries do not fit to the failures.
-func (m *manyRead) appendResults(ctx context.Context, b []byte) []byte {
+// expectedBytes estimates the size of the response.
+func (m *manyRead) expectedBytes() (size int) {
 	const usualOverhead = 80
-	size := 0
 	for i := range m.records {
 		size += usualOverhead + len(m.keys[i]) + len(m.records[i].Value)
 	}
-	b = slices.Grow(b, size)
+	return size
+}
+
+// appendResults appends the result of each key. It adds the keys whose entries do not fit to the failures.
+func (m *manyRead) appendResults(ctx context.Context, b []byte) []byte {
 	var full error
 	for i, key := range m.keys {
 		if i > 0 {

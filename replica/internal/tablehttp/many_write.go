@@ -40,32 +40,41 @@ func (t *Table) serveWriteMany(
 	if err := held.Grow(len(keys) * bytesPerKey); err != nil {
 		return err
 	}
-	failures := t.writeMany(r.Context(), keys, documents, options, held)
+	byKey := make(map[string][]byte, len(keys))
+	for i, key := range keys {
+		if byKey[key] = documents[i]; len(byKey) == i {
+			return fmt.Errorf("%w: the body repeats the key %.100q: write each key once", tableerr.ErrInvalid, key)
+		}
+	}
+	failures := t.writeMany(r.Context(), keys, byKey, options, held)
 	failure := summarize(keys, failures)
 	if failure != nil && len(failures) < len(keys) && !errors.Is(failure, tableerr.ErrUnknown) {
 		// The status of the key's own error would say that the request had no effect.
 		failure = fmt.Errorf("%w: %s", errPartlyWritten, failure.Error())
 	}
-	writeResults(w, r, appendOutcomes([]byte(resultsStart), keys, failures), failure)
+	const usualResultBytes = 64
+	buffer, recycle := borrowBuffer(len(keys) * usualResultBytes)
+	defer recycle()
+	writeResults(w, r, appendOutcomes(append(buffer, resultsStart...), keys, failures), failure)
 	return nil
 }
 
-// writeMany stores documents under distinct keys. It returns the errors of the keys that have failed.
+// writeMany stores the documents of distinct keys. It returns the errors of the keys that have failed.
 func (t *Table) writeMany(
-	ctx context.Context, keys []string, documents [][]byte, options rawtable.WriteOptions, held *policy.Reservation,
+	ctx context.Context, keys []string, documents map[string][]byte, options rawtable.WriteOptions,
+	held *policy.Reservation,
 ) tableerr.KeyErrors {
 	failures := make(tableerr.KeyErrors)
 	valid := make([]string, 0, len(keys))
-	byKey := make(map[string][]byte, len(keys))
-	for i, key := range keys {
+	for _, key := range keys {
 		if err := tableerr.CheckKey(key); err != nil {
 			failures[key] = err
 		} else {
-			valid, byKey[key] = append(valid, key), documents[i]
+			valid = append(valid, key)
 		}
 	}
 	err := t.raw.UpdateMany(ctx, valid, options, func(key string, exists bool, stored []byte) ([]byte, error) {
-		document := byKey[key]
+		document := documents[key]
 		encoded, err := t.encodeJSON(key, exists, stored, document)
 		if err != nil {
 			return nil, err

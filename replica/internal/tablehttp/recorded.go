@@ -27,17 +27,30 @@ func newRecordedTable(raw *rawtable.Table, record *topology.Table, declaringNode
 		return NewTable(raw, rawtable.Values[[]byte]{Table: record.Name, Codec: typed})
 	}
 	recorded, isConvertible := codec.ForRecord(record.Format)
-	decode := func(key string, _ bool, stored []byte) (jsonValue, error) {
-		value := opaqueValue{table: record.Name, key: key, stored: stored, declaringNodes: declaringNodes}
-		if isConvertible {
-			return recordedValue{opaqueValue: value, codec: recorded}, nil
-		}
-		return value, nil
-	}
+	t := &Table{raw: raw, valueType: valueType[[]byte]()}
 	if isConvertible {
-		return &Table{raw: raw, valueType: valueType[any](), decode: decode}
+		t.valueType = valueType[any]()
 	}
-	return &Table{raw: raw, valueType: valueType[[]byte](), decode: decode}
+	t.decode = func(_ string, stored []byte) (jsonValue, error) {
+		if isConvertible {
+			return recordedValue{opaqueValue: opaqueValue{stored}, codec: recorded}, nil
+		}
+		return opaqueValue{stored}, nil
+	}
+	t.encodeJSON = func(key string, _ bool, _, _ []byte) ([]byte, error) {
+		return nil, needsType(record.Name, key, declaringNodes)
+	}
+	return t
+}
+
+// needsType returns the error of a write that this node cannot convert. It says where the write can succeed.
+func needsType(table, key string, declaringNodes []string) error {
+	err := fmt.Errorf("replica: write key %q of table %q: %w", key, table, codec.ErrNeedsType)
+	if len(declaringNodes) == 0 {
+		return fmt.Errorf("%w: no node declares the table, so write from a program with replica.Dial", err)
+	}
+	return fmt.Errorf("%w: send the request to a node that declares the table: %s",
+		err, strings.Join(declaringNodes, ", "))
 }
 
 // openRecorded returns a table whose calls fail if its format no longer fits the record.
@@ -58,11 +71,7 @@ func checkRecord(local topology.TableFormat, schema []byte) error {
 }
 
 // opaqueValue is a value that only a program with its Go type can convert. Its JSON form is that of the stored bytes.
-type opaqueValue struct {
-	table, key     string
-	stored         []byte
-	declaringNodes []string
-}
+type opaqueValue struct{ stored []byte }
 
 func (v opaqueValue) toJSON() ([]byte, error) { return json.Marshal(append([]byte{}, v.stored...)) }
 
@@ -73,16 +82,6 @@ func (v opaqueValue) toText() string { return strconv.Quote(string(v.stored)) }
 func (opaqueValue) isShownWhole() bool { return true }
 
 func (opaqueValue) asString() string { return "" }
-
-// replace always fails, and says where the write can succeed.
-func (v opaqueValue) replace([]byte) ([]byte, error) {
-	err := fmt.Errorf("replica: write key %q of table %q: %w", v.key, v.table, codec.ErrNeedsType)
-	if len(v.declaringNodes) == 0 {
-		return nil, fmt.Errorf("%w: no node declares the table, so write from a program with replica.Dial", err)
-	}
-	return nil, fmt.Errorf("%w: send the request to a node that declares the table: %s",
-		err, strings.Join(v.declaringNodes, ", "))
-}
 
 // recordedValue is a value in CBOR or JSON, which the record can show.
 type recordedValue struct {

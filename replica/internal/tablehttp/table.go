@@ -2,41 +2,38 @@
 package tablehttp
 
 import (
+	"cmp"
 	"fmt"
 
 	"github.com/skshohagmiah/clusterkit/internal/codec"
 	"github.com/skshohagmiah/clusterkit/replica/internal/protocol"
 	"github.com/skshohagmiah/clusterkit/replica/internal/rawtable"
+	"github.com/skshohagmiah/clusterkit/replica/internal/tableerr"
 )
 
 // Table serves one table. Its methods may be called concurrently.
 type Table struct {
 	raw       *rawtable.Table
 	valueType string
-	// appendStored appends the JSON form of a stored value, which is faster than decode. It is nil if entries need
-	// decode for every value.
-	appendStored func(b, stored []byte) ([]byte, error)
-	// decode returns the value of a key, which may not exist.
-	decode func(key string, exists bool, stored []byte) (jsonValue, error)
+	// appendWhole is codec.Typed.AppendWholeJSON. It is nil if the node knows only the table's record.
+	appendWhole func(b, stored []byte) ([]byte, bool)
+	// decode returns the value of a key.
+	decode func(key string, stored []byte) (jsonValue, error)
+	// encodeJSON returns the stored form of a JSON document that replaces the value of a key, which may not exist. It
+	// has all checks of a PUT. The result shares no memory with the document.
+	encodeJSON func(key string, exists bool, stored, document []byte) ([]byte, error)
 	// encodePlain returns the stored form of the string or byte slice with a content. It is nil for any other type.
 	encodePlain func(key string, content []byte) ([]byte, error)
 }
 
 // NewTable returns the handler for a table. Only its conversions depend on the type of the values.
 func NewTable[V any](raw *rawtable.Table, values rawtable.Values[V]) *Table {
-	decode := func(key string, exists bool, stored []byte) (jsonValue, error) {
-		v := &typedValue[V]{values: values, key: key, stored: stored}
-		if !exists {
-			return v, nil
-		}
+	decode := func(key string, stored []byte) (jsonValue, error) {
 		current, err := values.Decode(key, stored)
-		v.current = &current
-		return v, err
+		return &typedValue[V]{values: values, stored: stored, current: &current}, err
 	}
-	t := &Table{raw: raw, valueType: valueType[V](), decode: decode}
-	if values.Codec != nil && values.Codec.IsRaw() { // An invalid table has no codec.
-		t.appendStored = values.Codec.AppendStoredJSON
-	}
+	t := &Table{raw: raw, valueType: valueType[V](), decode: decode, encodeJSON: jsonEncoder(values)}
+	t.appendWhole = values.Codec.AppendWholeJSON
 	switch values := any(values).(type) {
 	case rawtable.Values[string]:
 		t.encodePlain = plainEncoder(values)
@@ -55,30 +52,32 @@ func plainEncoder[V string | []byte](values rawtable.Values[V]) func(string, []b
 	}
 }
 
-// encodeJSON returns the stored form of a JSON document that replaces the value of a key, which may not exist. It has
-// all checks of a PUT. The result may share the memory of the document.
-func (t *Table) encodeJSON(key string, exists bool, stored, document []byte) ([]byte, error) {
-	current, err := t.decode(key, exists, stored)
-	if err != nil {
-		return nil, err
+func jsonEncoder[V any](values rawtable.Values[V]) func(string, bool, []byte, []byte) ([]byte, error) {
+	return func(key string, exists bool, stored, document []byte) (encoded []byte, err error) {
+		if exists {
+			encoded, err = values.Codec.ReplaceJSON(stored, document)
+		} else {
+			encoded, err = values.Codec.EncodeJSON(document)
+		}
+		if err := cmp.Or(err, tableerr.CheckSize("value", encoded)); err != nil {
+			return nil, fmt.Errorf("replica: write key %q of table %q: %w", key, values.Table, err)
+		}
+		return encoded, nil
 	}
-	return current.replace(document)
 }
-
-const valueTypeString = "string"
 
 // valueType tells a client that does not know V how to present its JSON form.
 func valueType[V any]() string {
 	switch any((*V)(nil)).(type) {
 	case *string:
-		return valueTypeString
+		return "string"
 	case *[]byte:
 		return "bytes"
 	}
 	return "json"
 }
 
-// jsonValue is the decoded value of a key. Only replace may be called if the key does not exist.
+// jsonValue is the decoded value of a key.
 type jsonValue interface {
 	// toJSON and toText are as in codec.Typed.
 	toJSON() ([]byte, error)
@@ -89,15 +88,11 @@ type jsonValue interface {
 	isShownWhole() bool
 	// asString returns the value if it is a string, and otherwise "".
 	asString() string
-	// replace returns the stored form of a JSON document that replaces the value.
-	replace(document []byte) ([]byte, error)
 }
 
 type typedValue[V any] struct {
-	values rawtable.Values[V]
-	key    string
-	stored []byte
-	// current is nil if the key does not exist.
+	values  rawtable.Values[V]
+	stored  []byte
 	current *V
 }
 
@@ -121,24 +116,4 @@ func (v *typedValue[V]) isShownWhole() bool { return v.values.Codec.JSONCarries(
 func (v *typedValue[V]) asString() string {
 	text, _ := any(*v.current).(string)
 	return text
-}
-
-func (v *typedValue[V]) replace(document []byte) ([]byte, error) {
-	if v.current == nil {
-		encoded, err := v.values.Codec.EncodeJSON(document)
-		return encoded, v.explain(err)
-	}
-	next, err := v.values.Codec.FromJSON(document, v.current)
-	if err != nil {
-		return nil, v.explain(err)
-	}
-	return v.values.Encode(v.key, next, true, v.stored)
-}
-
-// explain adds the key and the table to the error of a write, unless that is nil.
-func (v *typedValue[V]) explain(err error) error {
-	if err == nil {
-		return nil
-	}
-	return fmt.Errorf("replica: write key %q of table %q: %w", v.key, v.values.Table, err)
 }

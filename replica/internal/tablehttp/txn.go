@@ -1,13 +1,14 @@
 package tablehttp
 
 import (
+	"bytes"
 	"cmp"
 	"encoding/json"
+	jsonv2 "encoding/json/v2"
 	"fmt"
 	"mime"
 	"net/http"
 
-	"github.com/skshohagmiah/clusterkit/internal/codec"
 	"github.com/skshohagmiah/clusterkit/replica/internal/policy"
 	"github.com/skshohagmiah/clusterkit/replica/internal/protocol"
 	"github.com/skshohagmiah/clusterkit/replica/internal/rawtable"
@@ -138,6 +139,9 @@ func (c *itemCount) UnmarshalJSON(array []byte) error {
 // checkItemCount applies maxTransactionItems before the items are decoded, because the client's limit counts
 // only the body.
 func checkItemCount(body []byte) error {
+	if bytes.Count(body, []byte(",")) < maxTransactionItems {
+		return nil // A comma separates any two items.
+	}
 	var counts struct{ Conditions, Writes itemCount }
 	_ = json.Unmarshal(body, &counts) // parseTransaction reports a malformed body.
 	if count := counts.Conditions + counts.Writes; count > maxTransactionItems {
@@ -149,7 +153,7 @@ func checkItemCount(body []byte) error {
 
 func parseTransaction(body []byte) (*transactionJSON, error) {
 	var request transactionJSON
-	if err := codec.UnmarshalStrict(body, &request); err != nil {
+	if err := jsonv2.Unmarshal(body, &request, jsonv2.RejectUnknownMembers(true)); err != nil {
 		return nil, fmt.Errorf("%w: the body is not a transaction: %w", tableerr.ErrInvalid, err)
 	}
 	for i, condition := range request.Conditions {
@@ -219,11 +223,7 @@ func (t *Table) writeInTxn(txn *rawtable.Txn, write *mutationJSON) error {
 		return txn.Delete(t.raw, write.Key, options)
 	}
 	record := txn.Loaded(t.raw.Key(write.Key))
-	current, err := t.decode(write.Key, record.Exists, record.Value)
-	if err != nil {
-		return err
-	}
-	encoded, err := current.replace(write.Value)
+	encoded, err := t.encodeJSON(write.Key, record.Exists, record.Value, write.Value)
 	if err != nil {
 		return err
 	}
