@@ -52,7 +52,7 @@ func Command(peers []Store) command.Command {
 			command.List(flags, &o.peers, "peers", strings.Join(names, ","), "systems to compare with", peers, nameOf)
 			flags.AtLeast("peers", 0)
 			flags.IntVar(&o.rounds, "rounds", 3, "number of samples of each row and system")
-			flags.DurationVar(&o.duration, "duration", 500*time.Millisecond, "length of a sample that repeats a call")
+			flags.DurationVar(&o.duration, "duration", 400*time.Millisecond, "length of a sample that repeats a call")
 			flags.Arguments(o.add)
 			return o.run
 		},
@@ -140,6 +140,7 @@ func (o *options) measure(ctx context.Context, env *command.Env, r Row, sites []
 		for turn := range sites {
 			if i := (round + turn) % len(sites); errs[i] == nil {
 				var sample float64
+				works[i].round = round
 				sample, errs[i] = sites[i].sample(ctx, works[i], o.duration)
 				samples[i] = append(samples[i], sample)
 			}

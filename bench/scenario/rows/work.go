@@ -20,6 +20,8 @@ type work struct {
 	data map[string]dataState
 	// dir is for the files of the row.
 	dir string
+	// round is the number of earlier samples.
+	round int
 }
 
 // dataState describes the keys with one prefix.

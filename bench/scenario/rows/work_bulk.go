@@ -34,10 +34,12 @@ func (w *work) delete(ctx context.Context) (job, error) {
 	return w.once(deleteAll, 0), w.prepare(ctx, written)
 }
 
-// dump cannot count what it prints, so it runs the command once more to check that.
+// dump cannot count what it prints, so the first round runs the command once more to check that.
 func (w *work) dump(ctx context.Context) (job, error) {
 	j := w.repeat(w.Count, func(ctx context.Context) error { return w.calls.Dump(ctx, w.prefix) })
-	j.finish = func(ctx context.Context) error { return w.expectRows(ctx, w.calls, w.Count) }
+	if w.round == 0 {
+		j.finish = func(ctx context.Context) error { return w.expectRows(ctx, w.calls, w.Count) }
+	}
 	return j, w.prepare(ctx, written)
 }
 
@@ -64,7 +66,7 @@ func (w *work) restore(ctx context.Context) (job, error) {
 	if err := w.prepare(ctx, written); err != nil {
 		return job{}, err
 	}
-	if w.calls.Restore != nil {
+	if w.calls.Restore != nil && w.round == 0 {
 		if err := w.calls.Backup(ctx, w.backupPath()); err != nil {
 			return job{}, err
 		}
