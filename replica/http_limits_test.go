@@ -2,9 +2,11 @@ package replica
 
 import (
 	"context"
+	"encoding/json"
 	"fmt"
 	"net/http"
 	"net/http/httptest"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -134,6 +136,32 @@ func checkHTTPPages(t *testing.T, shop webShop) {
 	shop.expect(t, 400, "invalid_request", "DELETE /orders/?prefix={p}&limit=100001", "")
 	shop.expect(t, 200, `"deleted":1}`, "DELETE /orders/?prefix={p}&limit=1", "")
 	shop.expect(t, 200, `{"deleted":1023}`, "DELETE /orders/?prefix={p}&limit=100000", "")
+}
+
+func TestServeHTTP_FillsAPageOfSmallEntriesAfterOneOfLargeEntries(t *testing.T) {
+	runWebShop(t, func(t *testing.T, shop webShop) {
+		must(t, shop.orders.Set(t.Context(), "large", strings.Repeat("x", 1<<20)))
+		var want []string
+		for i := range 16 {
+			key := strings.Repeat("a", i)
+			must(t, shop.orders.Set(t.Context(), key, ""))
+			want = slices.Insert(want, 0, key)
+			shop.expect(t, 200, "large", "GET /orders/?prefix=large", "")
+			var page struct {
+				Entries []struct{ Key string }
+				Cursor  string
+			}
+			body := shop.do(t.Context(), "GET /orders/?reverse=true&after=b", "").Body.Bytes()
+			must(t, json.Unmarshal(body, &page))
+			var got []string
+			for _, entry := range page.Entries {
+				got = append(got, entry.Key)
+			}
+			if !slices.Equal(got, want) || page.Cursor != "" {
+				t.Errorf("got %q and the cursor %q, want %q and none", got, page.Cursor, want)
+			}
+		}
+	})
 }
 
 func checkHTTPTransactionSize(t *testing.T, shop webShop) {

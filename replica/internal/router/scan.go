@@ -23,8 +23,10 @@ const (
 	scanBufferBytes = 32 << 20
 	// maxPagesInFlight limits the concurrent requests of a scan.
 	maxPagesInFlight = 16
-	// FirstPageRecords limits the first page of a scan, so that a caller who stops early fetches little.
+	// FirstPageRecords limits the first page of a scan without a limit, so that a caller who stops early fetches little.
 	FirstPageRecords = 128
+	// limitedFirstPageRecords limits the first page if the caller has said how many records it wants.
+	limitedFirstPageRecords = 1024
 	// scanStreamBytes is the memory of a scan for each partition, without its pages.
 	scanStreamBytes = 128
 )
@@ -95,6 +97,9 @@ type scanPage struct {
 type scanStream struct {
 	target Shard
 	scanPage
+	// rivals is the number of partitions that the next request expects to share the remaining records. It halves with
+	// each request, because one partition may have most of them.
+	rivals int
 	// next receives the next page. It is nil until that page is requested.
 	next chan scanPage
 }
@@ -213,13 +218,16 @@ func (s *scanner) openStreams(ctx context.Context) (*streamHeap, error) {
 	bufferBytes := min(scanBufferBytes, access.FromContext(ctx).Limit(access.Bytes)/16)
 	s.share = int(bufferBytes) / len(shards)
 	s.fetches = make(chan func(), len(shards))
-	first := scanPage{more: true, start: s.keys.Start, limit: firstPageLimit(s.remaining, len(shards))}
+	first := scanPage{more: true, start: s.keys.Start, limit: FirstPageRecords}
+	if s.keys.Limit > 0 {
+		first.limit = limitedFirstPageRecords
+	}
 	if s.last != nil {
 		first.start = s.keys.StartAfter(s.last.Name)
 	}
 	streams := make([]*scanStream, len(shards))
 	for i, target := range shards {
-		streams[i] = &scanStream{target: target, scanPage: first}
+		streams[i] = &scanStream{target: target, scanPage: first, rivals: len(shards)}
 	}
 	for _, stream := range streams {
 		s.requestPage(ctx, stream)
@@ -227,12 +235,12 @@ func (s *scanner) openStreams(ctx context.Context) (*streamHeap, error) {
 	return &streamHeap{streams: streams, keys: &s.keys}, nil
 }
 
-// firstPageLimit returns how many records to request from one of several partitions, if the caller wants a number of
+// expectedShare returns how many records to request from one of several partitions, if the caller wants a number of
 // records from all of them. Hashing gives each partition about a Poisson share. The margin of 1.5 standard deviations
 // balances unused records against second requests.
-func firstPageLimit(wanted, partitions int) int {
+func expectedShare(wanted, partitions int) int {
 	mean := float64(wanted) / float64(partitions)
-	return int(min(mean+1.5*math.Sqrt(mean)+2, FirstPageRecords))
+	return int(min(mean+1.5*math.Sqrt(mean)+2, math.MaxUint16))
 }
 
 // requestPage starts to fetch the next page of a stream, unless that has happened already.
@@ -242,7 +250,8 @@ func (s *scanner) requestPage(ctx context.Context, stream *scanStream) {
 	}
 	keys := s.keys
 	keys.Start = stream.start
-	keys.Limit = min(stream.limit, s.remaining)
+	keys.Limit = min(stream.limit, s.remaining, expectedShare(s.remaining, stream.rivals))
+	stream.rivals = max(stream.rivals/2, 1)
 	// A stream without records is at the top of the heap, so the caller waits for the key at its start.
 	awaited := len(stream.records) == 0
 	next := make(chan scanPage, 1)

@@ -41,24 +41,44 @@ func (t *Table) serveList(w http.ResponseWriter, r *http.Request, query url.Valu
 }
 
 // appendPage appends the first page of a range to an empty buffer.
+//
+// A scan reads ahead in every partition, up to its limit. If maxListBytes ends the page long before that, most of what
+// it has read is wasted. The limit of a scan is therefore the number of entries that are expected to fit, and another
+// scan continues the page if more do.
 func (t *Table) appendPage(ctx context.Context, b []byte, keys protocol.Range) ([]byte, error) {
-	limit := keys.Limit
-	keys.Limit++ // One more record shows whether there is another page.
 	b = append(b, `{"entries":[`...)
-	count, lastKey := 0, ""
-	for record, err := range t.raw.Scan(ctx, keys) {
-		if err != nil {
-			return b, err
-		}
-		if count == limit || len(b) >= maxListBytes {
-			return append(appendString(append(b, `],"cursor":`...), pageCursor(&keys, lastKey)), '}'), nil
-		}
-		if count > 0 {
-			b = append(b, ',')
-		}
-		b = t.appendEntry(ctx, b, record, !keys.KeysOnly)
-		count++
-		lastKey = record.Name
+	limit, count, lastKey := keys.Limit, 0, ""
+	entryBytes := 1
+	if !keys.KeysOnly {
+		entryBytes = max(int(t.listedEntryBytes.Load()), 1)
+		defer func() {
+			if count > 0 {
+				t.listedEntryBytes.Store(int64(len(b) / count))
+			}
+		}()
 	}
-	return append(b, "]}"...), nil
+	for {
+		// The last entry may exceed maxListBytes, and one more record shows whether there is another page.
+		keys.Limit = min(limit-count, max(maxListBytes-len(b), 0)/entryBytes+1) + 1
+		end := count + keys.Limit
+		for record, err := range t.raw.Scan(ctx, keys) {
+			if err != nil {
+				return b, err
+			}
+			if count == limit || len(b) >= maxListBytes {
+				return append(appendString(append(b, `],"cursor":`...), pageCursor(&keys, lastKey)), '}'), nil
+			}
+			if count > 0 {
+				b = append(b, ',')
+			}
+			b = t.appendEntry(ctx, b, record, !keys.KeysOnly)
+			count++
+			lastKey = record.Name
+		}
+		if count < end || (keys.Reverse && lastKey == "") { // No key precedes the empty one.
+			return append(b, "]}"...), nil
+		}
+		// The estimate at least halves, so that a page needs few scans however its entries shrink.
+		keys.Start, entryBytes = keys.StartAfter(lastKey), max(min(entryBytes/2, len(b)/count), 1)
+	}
 }

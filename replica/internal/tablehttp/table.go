@@ -4,6 +4,7 @@ package tablehttp
 import (
 	"cmp"
 	"fmt"
+	"sync/atomic"
 
 	"github.com/skshohagmiah/clusterkit/internal/codec"
 	"github.com/skshohagmiah/clusterkit/replica/internal/protocol"
@@ -15,6 +16,8 @@ import (
 type Table struct {
 	raw       *rawtable.Table
 	valueType string
+	// listedEntryBytes is the mean size of an entry in the latest page with values.
+	listedEntryBytes atomic.Int64
 	// appendWhole is codec.Typed.AppendWholeJSON. It is nil if the node knows only the table's record.
 	appendWhole func(b, stored []byte) ([]byte, bool)
 	// decode returns the value of a key.

@@ -188,8 +188,9 @@ type bucketCursor struct {
 	// resume is the name of the first record that is not buffered, or "" if there is none. It is also "" before the
 	// first refill.
 	resume string
-	// readAhead is the number of records to buffer next. It doubles with each refill.
-	readAhead int
+	// rivals is the number of buckets that the next refill expects to share the rest of the page. It halves with each
+	// refill, because one bucket may have most of the records.
+	rivals int
 }
 
 // nextName returns the name of the cursor's first record, or "" if there is none.
@@ -241,7 +242,7 @@ func (s *scanLookup) run(iterator kv.Iterator) (err error) {
 	cursors := &cursorHeap{cursors: make([]*bucketCursor, 0, s.buckets()), reverse: s.reverse}
 	// Pebble would mistake ascending seeks for a sequential read, and read ahead after each of them.
 	for ordinal := s.lastOrdinal; ordinal >= s.firstOrdinal; ordinal-- {
-		c := &bucketCursor{ordinal: ordinal, readAhead: s.limit/s.buckets() + 1}
+		c := &bucketCursor{ordinal: ordinal, rivals: s.buckets()}
 		if err := s.refill(iterator, c, false); err != nil {
 			return err
 		}
@@ -287,8 +288,8 @@ func (s *scanLookup) merge(iterator kv.Iterator, h *cursorHeap) error {
 // refill buffers the next records of a bucket. It stops before a large value, unless that is the first one and
 // needsFirst is true.
 func (s *scanLookup) refill(iterator kv.Iterator, c *bucketCursor, needsFirst bool) error {
-	count := min(c.readAhead, s.limit+1-len(s.records))
-	c.readAhead = 2 * count
+	count, room := (s.limit-len(s.records))/c.rivals+1, maxPageBytes/c.rivals
+	c.rivals = max(c.rivals/2, 1)
 	names := s.names
 	if c.resume != "" {
 		_, names = names.Cut(c.resume, s.reverse)
@@ -308,13 +309,15 @@ func (s *scanLookup) refill(iterator kv.Iterator, c *bucketCursor, needsFirst bo
 		}
 		name := format.QualifiedNameOf(iterator.Key())
 		isNeeded := needsFirst && len(c.buffered) == 0
-		fits := len(c.buffered) < count || (len(c.buffered) < count+prefetchPerBucket && s.prefetch.Contains(name))
+		fits := (len(c.buffered) < count && room > 0) ||
+			(len(c.buffered) < count+prefetchPerBucket && s.prefetch.Contains(name))
 		if !isNeeded && (!fits || len(r.Value) > maxBufferedValueBytes) {
 			c.resume = string(name)
 			// The merge could not use later records without another seek.
 			s.prefetch, _ = s.prefetch.Cut(c.resume, s.reverse)
 			return false
 		}
+		room -= len(name) + len(r.Value)
 		r.Value = bytes.Clone(r.Value)
 		c.buffered = append(c.buffered, rowcache.NamedRecord{Name: string(name), Record: r})
 		return true

@@ -83,6 +83,7 @@ type subscription struct {
 	revision uint64
 
 	// changes follow changesAfter, and wait for the watch. size is the sum of their sizes.
+	// Other subscriptions may share the elements.
 	changes      []protocol.Record
 	changesAfter replog.Position
 	size         int
@@ -286,8 +287,8 @@ func (f *feed) distribute(changes []protocol.Record, through replog.Position, le
 			f.remove(s)
 		}
 	}
-	for s, matching := range f.match(changes, lengths) {
-		if !s.offer(matching) {
+	for prefix, matching := range f.match(changes, lengths) {
+		for _, s := range offerAll(f.byPrefix[prefix], matching) {
 			f.remove(s)
 		}
 	}
@@ -302,46 +303,58 @@ func (f *feed) distribute(changes []protocol.Record, through replog.Position, le
 	})
 }
 
-// match returns the changes that are new to each subscriber.
-func (f *feed) match(changes []protocol.Record, lengths []int) map[*subscription][]*protocol.Record {
-	matches := make(map[*subscription][]*protocol.Record)
-	for i := range changes {
-		change := &changes[i]
+// match returns the changes of each prefix that has subscribers.
+func (f *feed) match(changes []protocol.Record, lengths []int) map[string][]protocol.Record {
+	matches := make(map[string][]protocol.Record)
+	for _, change := range changes {
 		for _, length := range lengths {
 			if length > len(change.Name) {
 				break
 			}
-			for _, s := range f.byPrefix[change.Name[:length]] {
-				if s.polled && change.Revision > s.revision {
-					matches[s] = append(matches[s], change)
-				}
+			if prefix := change.Name[:length]; len(f.byPrefix[prefix]) > 0 {
+				matches[prefix] = append(matches[prefix], change)
 			}
 		}
 	}
 	return matches
 }
 
-// offer adds all changes, or reports false if the subscriber would then hold more than SmallBatchBytes, or more
-// than its client may.
-func (s *subscription) offer(changes []*protocol.Record) bool {
-	size := s.size
-	for _, change := range changes {
-		size += change.Size()
+// offerAll gives each subscriber of one prefix the sorted changes that are new to it. It returns those that would then
+// hold more than SmallBatchBytes, or more than their clients may. The watch reports that limit if its own poll reaches
+// it too.
+func offerAll(subscribers []*subscription, changes []protocol.Record) (full []*subscription) {
+	// Subscribers that need the same changes share a copy. A slow consumer must not hold the whole response.
+	var copied []protocol.Record
+	for _, s := range subscribers {
+		first := slices.IndexFunc(changes, func(change protocol.Record) bool { return change.Revision > s.revision })
+		if !s.polled || first < 0 {
+			continue
+		}
+		size := protocol.RecordsSize(changes[first:])
+		if s.size+size > SmallBatchBytes || s.held.Grow(size) != nil {
+			full = append(full, s)
+			continue
+		}
+		if len(copied) != len(changes)-first {
+			copied = slices.Clip(slices.Clone(changes[first:]))
+			for i := range copied {
+				copied[i].Value = bytes.Clone(copied[i].Value)
+			}
+		}
+		s.add(copied, size)
 	}
-	if size > SmallBatchBytes {
-		return false
-	}
-	if err := s.held.Grow(size - s.size); err != nil {
-		return false // The watch reports the limit if its own poll reaches it too.
-	}
+	return full
+}
+
+// add appends changes of the given total size. It may keep the slice, which must have no spare capacity.
+func (s *subscription) add(changes []protocol.Record, size int) {
 	s.changesAfter = s.takenPosition()
-	s.size = size
-	for _, change := range changes {
-		copied := *change
-		copied.Value = bytes.Clone(change.Value) // A slow consumer must not hold the whole response.
-		s.changes = append(s.changes, copied)
-		s.revision = change.Revision
+	s.size += size
+	s.revision = changes[len(changes)-1].Revision
+	if len(s.changes) == 0 {
+		s.changes = changes
+	} else {
+		s.changes = append(s.changes, changes...)
 	}
 	s.signal()
-	return true
 }
