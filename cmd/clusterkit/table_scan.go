@@ -35,7 +35,7 @@ func (*tableScanCmd) Help() string {
 		"snapshot: a key that exists during the whole scan appears exactly once."
 }
 
-// Run prints one page after another, and meanwhile fetches the next one.
+// Run prints one page after another, and fetches the next one concurrently.
 func (c *tableScanCmd) Run(e *env) error {
 	progress := e.startProgress()
 	defer progress.clear()

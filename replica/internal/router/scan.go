@@ -23,7 +23,7 @@ const (
 	scanBufferBytes = 32 << 20
 	// maxPagesInFlight limits the concurrent requests of a scan.
 	maxPagesInFlight = 16
-	// FirstPageRecords limits the first page of a scan without a limit, so that a caller who stops early fetches little.
+	// FirstPageRecords limits the first page of an unlimited scan, so that a caller who stops early fetches little.
 	FirstPageRecords = 128
 	// limitedFirstPageRecords limits the first page if the caller has said how many records it wants.
 	limitedFirstPageRecords = 1024

@@ -17,7 +17,7 @@ import (
 // member "error" instead.
 func (t *Table) appendEntry(ctx context.Context, b []byte, record *protocol.Record, withValue bool) []byte {
 	forNodeAPI := isNodeAPI(ctx)
-	b = appendString(append(b, `{"key":`...), record.Name)
+	b = codec.AppendString(append(b, `{"key":`...), record.Name)
 	var shown shownValue
 	if withValue {
 		b, shown = t.appendValue(b, record.Name, record.Value, forNodeAPI)
@@ -29,11 +29,11 @@ func (t *Table) appendEntry(ctx context.Context, b []byte, record *protocol.Reco
 		b = appendBase64(append(b, `,"value_base64":`...), shown.exact)
 	}
 	if shown.text != "" {
-		b = appendString(append(b, `,"text":`...), shown.text)
+		b = codec.AppendString(append(b, `,"text":`...), shown.text)
 	}
 	b = append(strconv.AppendUint(append(b, `,"revision":"`...), record.Revision, 10), '"')
 	if record.Exists && record.Remaining != 0 {
-		b = appendString(append(b, `,"ttl":`...), formatTTL(record.Remaining))
+		b = codec.AppendString(append(b, `,"ttl":`...), formatTTL(record.Remaining))
 	}
 	if shown.err != nil {
 		_, described := describeError(shown.err)
@@ -43,7 +43,7 @@ func (t *Table) appendEntry(ctx context.Context, b []byte, record *protocol.Reco
 		b = append(b, `,"incomplete":true`...)
 	}
 	if setting := record.TTLSetting(); setting > 0 && forNodeAPI {
-		b = appendString(append(b, `,"ttl_setting":`...), formatTTL(setting))
+		b = codec.AppendString(append(b, `,"ttl_setting":`...), formatTTL(setting))
 	}
 	return append(b, '}')
 }
@@ -90,23 +90,12 @@ func (t *Table) appendValue(b []byte, key string, stored []byte, forNodeAPI bool
 
 // appendTo appends the JSON form of e.
 func (e errorJSON) appendTo(b []byte) []byte {
-	b = appendString(append(b, `{"code":`...), e.Code)
-	return append(appendString(append(b, `,"message":`...), e.Message), '}')
+	b = codec.AppendString(append(b, `{"code":`...), e.Code)
+	return append(codec.AppendString(append(b, `,"message":`...), e.Message), '}')
 }
 
 func appendBase64(b, content []byte) []byte {
 	return append(base64.StdEncoding.AppendEncode(append(b, '"'), content), '"')
-}
-
-// appendString appends what json.Marshal returns for a string.
-func appendString(b []byte, text string) []byte {
-	for i := range len(text) {
-		if c := text[i]; c < ' ' || c > '~' || c == '"' || c == '\\' || c == '<' || c == '>' || c == '&' {
-			quoted, _ := json.Marshal(text) // A string always has a JSON form.
-			return append(b, quoted...)
-		}
-	}
-	return append(append(append(b, '"'), text...), '"')
 }
 
 // appendCompact appends valid JSON as json.Marshal would write it.

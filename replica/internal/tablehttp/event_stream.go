@@ -21,7 +21,7 @@ const (
 )
 
 // eventStream carries server-sent events from the goroutine of a watch to that of writeTo. An event wakes the
-// writer at once. The events that arrive before the writer runs, or during a write, share the next write.
+// writer immediately. The events that arrive before the writer runs, or during a write, share the next write.
 type eventStream struct {
 	// held counts the unsent events.
 	held *policy.Reservation

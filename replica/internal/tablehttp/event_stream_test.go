@@ -48,7 +48,7 @@ func sendData(t *testing.T, stream *eventStream, cursor watch.Cursor, data strin
 	}
 }
 
-func TestEventStream_WritesReadyEventsTogetherAndALoneOneAtOnce(t *testing.T) {
+func TestEventStream_WritesReadyEventsTogetherAndALoneOneImmediately(t *testing.T) {
 	for _, partitions := range []int{1, 128, 129, 4096} {
 		runStream(t, func(t *testing.T, stream *eventStream, client slowClient) {
 			var cursors [4]watch.Cursor

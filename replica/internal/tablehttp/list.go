@@ -5,6 +5,7 @@ import (
 	"net/http"
 	"net/url"
 
+	"github.com/skshohagmiah/clusterkit/internal/codec"
 	"github.com/skshohagmiah/clusterkit/replica/internal/policy"
 	"github.com/skshohagmiah/clusterkit/replica/internal/protocol"
 )
@@ -66,7 +67,7 @@ func (t *Table) appendPage(ctx context.Context, b []byte, keys protocol.Range) (
 				return b, err
 			}
 			if count == limit || len(b) >= maxListBytes {
-				return append(appendString(append(b, `],"cursor":`...), pageCursor(&keys, lastKey)), '}'), nil
+				return append(codec.AppendString(append(b, `],"cursor":`...), pageCursor(&keys, lastKey)), '}'), nil
 			}
 			if count > 0 {
 				b = append(b, ',')

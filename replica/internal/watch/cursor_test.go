@@ -39,7 +39,7 @@ func TestCursor_RejectsDamagedText(t *testing.T) {
 	}
 }
 
-func TestCursorEncoder_WritesEachCursorAsANewEncoderWould(t *testing.T) {
+func TestCursorEncoder_WritesEachCursorLikeCursorString(t *testing.T) {
 	t.Parallel()
 	rapid.Check(t, func(t *rapid.T) {
 		partitions := rapid.IntRange(1, 9).Draw(t, "partitions")
