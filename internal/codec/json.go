@@ -6,7 +6,6 @@ import (
 	jsonv2 "encoding/json/v2"
 	"errors"
 	"fmt"
-	"maps"
 	"reflect"
 	"regexp"
 	"slices"
@@ -30,50 +29,6 @@ var errNotJSON = errors.New("the body is not a single JSON value")
 var errEncoding = errors.New("the body has a byte order mark or is not UTF-8: send UTF-8 without that mark")
 
 var errNotUnicode = errors.New("a string is not valid Unicode: use UTF-8 and complete surrogate pairs")
-
-// UnmarshalStrict is json.Unmarshal for a request that consists of structs and slices. It refuses invalid Unicode,
-// and fields that are unknown, repeated or spelled in another case.
-func UnmarshalStrict(body []byte, v any) error {
-	if err := unmarshalKnown(body, v); err != nil {
-		return err
-	}
-	if !scanJSON(body).isUnicode {
-		return errNotUnicode
-	}
-	return checkFields(json.NewDecoder(bytes.NewReader(body)), jsonFormat.shapeOf(reflect.TypeOf(v)))
-}
-
-// checkFields reads one value, and checks the field names of the structs in it.
-func checkFields(decoder *json.Decoder, s *shape) error {
-	if s.kind != kindStruct && s.kind != kindList {
-		return decoder.Decode(new(json.RawMessage))
-	}
-	opening, err := decoder.Token()
-	if _, isContainer := opening.(json.Delim); !isContainer {
-		return err
-	}
-	unused := maps.Clone(s.fields)
-	for decoder.More() {
-		inner := s.elem
-		if s.kind == kindStruct {
-			token, err := decoder.Token()
-			if err != nil {
-				return err
-			}
-			name, _ := token.(string)
-			inner = unused[rawKey(name)].shape
-			if inner == nil {
-				return fmt.Errorf("the field %q is unknown or repeated", name)
-			}
-			delete(unused, rawKey(name))
-		}
-		if err := checkFields(decoder, inner); err != nil {
-			return err
-		}
-	}
-	_, err = decoder.Token()
-	return err
-}
 
 // unmarshalKnown is like json.Unmarshal, but refuses unknown fields.
 func unmarshalKnown(body []byte, v any) error {
