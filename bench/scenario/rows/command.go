@@ -1,5 +1,5 @@
-// Package rows times each feature through each interface, beside the peers that can do the same work. A Row names one
-// such measurement, and a Store adapts a system to the rows.
+// Package rows times each feature through each interface, alongside the peers that can do the same work. A Row names
+// one such measurement, and a Store adapts a system to the rows.
 package rows
 
 import (

@@ -34,7 +34,7 @@ func (w *work) delete(ctx context.Context) (job, error) {
 	return w.once(deleteAll, 0), w.prepare(ctx, written)
 }
 
-// dump cannot count what it prints, so the first round runs the command once more to check that.
+// dump cannot count what it prints, so the first round runs the command again to check that.
 func (w *work) dump(ctx context.Context) (job, error) {
 	j := w.repeat(w.Count, func(ctx context.Context) error { return w.calls.Dump(ctx, w.prefix) })
 	if w.round == 0 {
