@@ -67,7 +67,7 @@ step store bin/bench store -rounds 5
 step shards bin/bench shards
 step scan bin/bench scan
 step archive bin/bench archive
-step import bin/bench import
+runs=3 step rows $peers rows
 step footprint bin/bench footprint
 step lookup bin/bench lookup
 step hook bin/bench form -system plain -joins 1 -kill -rounds 3

@@ -61,7 +61,7 @@ func (m *metrics) instrument(route string, next http.HandlerFunc) http.HandlerFu
 				status = rec.status
 			}
 			m.count(route, r.Method, status)
-			if route != "/events" && !r.URL.Query().Has("wait") && !r.URL.Query().Has("watch") {
+			if query := r.URL.Query(); route != "/events" && !query.Has("wait") && !query.Has("watch") {
 				m.duration.WithLabelValues(route).Observe(time.Since(start).Seconds())
 			}
 		}()

@@ -19,7 +19,7 @@ func TestReport_HasAStepForEveryBenchmark(t *testing.T) {
 			continue
 		}
 		for _, c := range group.Commands {
-			step := regexp.MustCompile(`(?m)^step .* (bin/bench|\$peers) ` + c.Name + `( |$)`)
+			step := regexp.MustCompile(`(?m)^(runs=\d+ )?step .* (bin/bench|\$peers) ` + c.Name + `( |$)`)
 			if c.Name != "suite" && !step.Match(script) {
 				t.Errorf("report.sh does not run %s: add a step and publish its result, or delete it", c.Name)
 			}

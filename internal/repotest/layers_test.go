@@ -64,7 +64,8 @@ var layers = []layer{
 		"service",
 	}},
 	{name: "tables: endpoints", dir: "replica/internal", rows: []string{"endpoints"}, only: "http  raftstore/fsm  " +
-		"topology  internal/topology  internal/auth/access  http/httpjson  replica/tableapi  replica/internal/policy"},
+		"topology  internal/topology  internal/auth/access  http/httpjson  replica/tableapi  " +
+		"replica/tablebackup  replica/internal/policy"},
 	{name: "tables: parts of the service", dir: "replica/internal", avoids: components, rows: []string{
 		"stats",
 		"scrub  machine",

@@ -41,7 +41,8 @@
 //
 // One mutex in the driver serializes the inputs. An event loop would give the same guarantee, but add two goroutine
 // switches to every request. The partitions of a node share one engine and one log, so that one disk sync serves them
-// all. The cost is that a node uses at most one core for replication.
+// all. The cost is that the engine uses at most one core. In a profile with 512 writers, it has a quarter of the node's
+// CPU time. The storage writer and the goroutine that drains the effects are serial too, and have a fifth each.
 //
 // The driver also measures the disk. [DiskMeasurement.Report] decides when the cluster must learn the result.
 package engine
