@@ -9,6 +9,7 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+	"sync/atomic"
 	"time"
 )
 
@@ -24,6 +25,8 @@ type plan struct {
 	typ       reflect.Type
 	key, elem *plan       // of a map, a list or a pointer
 	fields    []planField // of a struct, in the order of the encoding
+	// lastLength is that of the last map that was read from JSON, which does not announce it. The next is often alike.
+	lastLength atomic.Int64
 }
 
 // A class has the types that a plan treats alike.

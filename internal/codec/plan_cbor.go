@@ -18,6 +18,8 @@ type cborReader struct {
 	elements int
 	// needsJSON makes the reader decline a value that JSON cannot show.
 	needsJSON bool
+	// onlyChecks means that the caller drops the value. Its maps and strings then only show whether they are empty.
+	onlyChecks bool
 	// lacksFields means that the encoding of the result has more fields than the data.
 	lacksFields bool
 }
@@ -125,7 +127,11 @@ func (r *cborReader) readFloat(v reflect.Value) (ok bool) {
 func (r *cborReader) setContent(p *plan, v reflect.Value, content []byte) (ok bool) {
 	switch {
 	case p.class == classString:
-		v.SetString(string(content))
+		if r.onlyChecks && len(content) > 0 {
+			v.SetString("not empty")
+		} else {
+			v.SetString(string(content))
+		}
 		return !r.needsJSON || utf8.Valid(content)
 	case p.class == classTime:
 		t := timeAt(v)
@@ -175,10 +181,14 @@ func (r *cborReader) readElements(p *plan, v reflect.Value, count, depth int) (o
 }
 
 func (r *cborReader) readEntries(p *plan, v reflect.Value, count, depth int) (ok bool) {
-	v.Set(reflect.MakeMapWithSize(p.typ, count))
+	kept := count
+	if r.onlyChecks {
+		kept = min(count, 1)
+	}
+	v.Set(reflect.MakeMapWithSize(p.typ, kept))
 	key, value := reflect.New(p.key.typ).Elem(), reflect.New(p.elem.typ).Elem()
 	var previous []byte
-	for range count {
+	for i := range count {
 		start := r.rest
 		if !r.read(p.key, key, depth) {
 			return false
@@ -188,7 +198,9 @@ func (r *cborReader) readEntries(p *plan, v reflect.Value, count, depth int) (ok
 		if bytes.Compare(previous, encodedKey) >= 0 || !r.read(p.elem, value, depth) {
 			return false
 		}
-		v.SetMapIndex(key, value)
+		if i < kept {
+			v.SetMapIndex(key, value)
+		}
 		previous = encodedKey
 	}
 	return true

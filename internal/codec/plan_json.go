@@ -204,7 +204,10 @@ func (r *jsonReader) readElements(p *plan, v reflect.Value, depth int) (ok bool)
 }
 
 func (r *jsonReader) readEntries(p *plan, v reflect.Value, depth int) (ok bool) {
-	v.Set(reflect.MakeMap(p.typ))
+	const minEntryBytes = len(`"":0,`)
+	expected := int(p.lastLength.Swap(0)) // Each length serves once, so wrong guesses cost no more than the maps did.
+	v.Set(reflect.MakeMapWithSize(p.typ, min(expected, len(r.rest)/minEntryBytes)))
+	defer func() { p.lastLength.Store(int64(v.Len())) }()
 	key, value := reflect.New(p.key.typ).Elem(), reflect.New(p.elem.typ).Elem()
 	return r.readEach('{', '}', func() bool {
 		name, _, ok := r.readString()

@@ -201,7 +201,9 @@ func closeJSON(b []byte, closing byte) []byte {
 
 // A span is an encoded entry of a map. The formats order entries by rank, and then by name.
 type span struct {
-	rank       uint64
+	rank uint64
+	// prefix has the first bytes of name, which decide most comparisons.
+	prefix     uint64
 	name       string
 	start, end int
 }
@@ -236,12 +238,17 @@ func (p *plan) appendEntries(b []byte, v reflect.Value, in *format, depth int) (
 		if !ok {
 			return nil, false
 		}
-		s.end = len(b)
+		var prefix [8]byte
+		copy(prefix[:], s.name)
+		s.prefix, s.end = binary.BigEndian.Uint64(prefix[:]), len(b)
 		spans = append(spans, s)
 	}
 	slices.SortFunc(spans, func(a, b span) int {
-		if a.rank != b.rank {
+		switch {
+		case a.rank != b.rank:
 			return cmp.Compare(a.rank, b.rank)
+		case a.prefix != b.prefix:
+			return cmp.Compare(a.prefix, b.prefix)
 		}
 		return strings.Compare(a.name, b.name)
 	})

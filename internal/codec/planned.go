@@ -78,6 +78,10 @@ func (t *Typed[V]) carriesByPlan(stored []byte) bool {
 	if t.IsRaw() {
 		return t.jsonPlan.class == classBytes || utf8.Valid(stored)
 	}
+	if t.plan != nil && t.format == cborFormat {
+		r := cborReader{needsJSON: true, onlyChecks: true}
+		return r.readAll(t.plan, stored, reflect.New(t.plan.typ).Elem()) && !r.lacksFields
+	}
 	_, isWhole, ok := t.decodeByPlan(stored, true)
 	return ok && isWhole
 }
