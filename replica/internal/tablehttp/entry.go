@@ -14,8 +14,10 @@ import (
 
 // appendEntry appends the JSON object of a record with a name, for the request of ctx. It is the only encoder of the
 // schema Entry in http/openapi.yaml. The object has no line break. If the value cannot be shown, the object has the
-// member "error" instead.
-func (t *Table) appendEntry(ctx context.Context, b []byte, record *protocol.Record, withValue bool) []byte {
+// member "error" instead, which describes unshown.
+func (t *Table) appendEntry(
+	ctx context.Context, b []byte, record *protocol.Record, withValue bool,
+) (_ []byte, unshown error) {
 	forNodeAPI := isNodeAPI(ctx)
 	b = codec.AppendString(append(b, `{"key":`...), record.Name)
 	var shown shownValue
@@ -45,7 +47,7 @@ func (t *Table) appendEntry(ctx context.Context, b []byte, record *protocol.Reco
 	if setting := record.TTLSetting(); setting > 0 && forNodeAPI {
 		b = codec.AppendString(append(b, `,"ttl_setting":`...), formatTTL(setting))
 	}
-	return append(b, '}')
+	return append(b, '}'), shown.err
 }
 
 // shownValue is what an entry says about a value besides its JSON form.

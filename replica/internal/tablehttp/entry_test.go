@@ -127,7 +127,7 @@ func checkEntries[V any](t *testing.T, name string, c codec.Codec, values *rapid
 			for _, table := range tables {
 				for _, withValue := range []bool{false, true} {
 					want, err := json.Marshal(modelOf(ctx, table, record, withValue))
-					got := table.appendEntry(ctx, []byte("before"), record, withValue)
+					got, _ := table.appendEntry(ctx, []byte("before"), record, withValue)
 					if err != nil || string(got) != "before"+string(want) {
 						t.Fatalf("got  %s\nwant before%s, %v", got, want, err)
 					}

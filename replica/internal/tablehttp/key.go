@@ -162,7 +162,7 @@ func (t *Table) serveGet(w http.ResponseWriter, r *http.Request, key string, que
 		return nil
 	}
 	if query.Has("entry") {
-		body = t.appendEntry(r.Context(), body, &record, true)
+		body, _ = t.appendEntry(r.Context(), body, &record, true) // The entry has the error.
 	} else if !isShown {
 		body, err = value.appendJSON(body)
 	}

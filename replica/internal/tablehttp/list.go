@@ -72,7 +72,7 @@ func (t *Table) appendPage(ctx context.Context, b []byte, keys protocol.Range) (
 			if count > 0 {
 				b = append(b, ',')
 			}
-			b = t.appendEntry(ctx, b, record, !keys.KeysOnly)
+			b, _ = t.appendEntry(ctx, b, record, !keys.KeysOnly) // One bad value must not end the listing.
 			count++
 			lastKey = record.Name
 		}

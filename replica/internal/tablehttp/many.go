@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"net/http"
 	"net/url"
+	"unicode/utf8"
 
 	"github.com/skshohagmiah/clusterkit/replica/internal/policy"
 	"github.com/skshohagmiah/clusterkit/replica/internal/tableerr"
@@ -74,8 +75,12 @@ func readKeys(
 		tableerr.ErrInvalid, r.Method, err.Error())
 }
 
-// parseKeys also checks that the body is UTF-8. It leaves repeated names to its callers and to the codec.
+// parseKeys skips a byte order mark. It leaves repeated names to its callers and to the codec.
 func parseKeys(body []byte, opening jsontext.Kind) (keys []string, values [][]byte, _ error) {
+	if !utf8.Valid(body) {
+		return nil, nil, errors.New("it is not UTF-8, so convert it")
+	}
+	body = bytes.TrimPrefix(body, []byte("\ufeff"))
 	decoder := jsontext.NewDecoder(bytes.NewBuffer(body), jsontext.AllowDuplicateNames(true))
 	if token, err := decoder.ReadToken(); err != nil || token.Kind() != opening {
 		return nil, nil, fmt.Errorf("it does not start with %s", opening)

@@ -141,7 +141,7 @@ func (m *manyRead) expectedBytes() (size int) {
 	return size
 }
 
-// appendResults appends the result of each key. It adds the keys whose entries do not fit to the failures.
+// appendResults appends the result of each key. A key fails if its entry does not fit, or lacks the value.
 func (m *manyRead) appendResults(ctx context.Context, b []byte) []byte {
 	var full error
 	for i, key := range m.keys {
@@ -150,14 +150,16 @@ func (m *manyRead) appendResults(ctx context.Context, b []byte) []byte {
 		}
 		record := &m.records[i]
 		if record.Exists && full == nil {
-			b, full = m.appendRecord(ctx, b, record)
+			if b, full = m.appendRecord(ctx, b, record); full == nil {
+				continue
+			}
 		}
-		if record.Exists && full != nil {
+		if record.Exists {
 			m.failures[key] = full
 		}
 		if err := m.failures[key]; err != nil {
 			b = append(appendKeyError(appendKey(b, key), err), '}')
-		} else if !record.Exists {
+		} else {
 			b = append(appendKey(b, key), `,"missing":true}`...)
 		}
 	}
@@ -166,13 +168,16 @@ func (m *manyRead) appendResults(ctx context.Context, b []byte) []byte {
 
 // appendRecord appends an entry, unless the response or the client's limit has no room for it.
 func (m *manyRead) appendRecord(ctx context.Context, b []byte, record *protocol.Record) ([]byte, error) {
-	extended := m.table.appendEntry(ctx, b, record, true)
+	extended, unshown := m.table.appendEntry(ctx, b, record, true)
 	if len(extended) > maxReadBytes {
 		return extended[:len(b)], errResponseFull
 	}
 	// The entry takes the place of the record.
 	if err := m.held.Grow(max(len(extended)-len(b)-len(record.Value)-bytesPerKey, 0)); err != nil {
 		return extended[:len(b)], err
+	}
+	if unshown != nil {
+		m.failures[record.Name] = unshown
 	}
 	record.Value = nil
 	return extended, nil

@@ -94,7 +94,8 @@ func (t *Table) appendEvent(ctx context.Context, b []byte, event *watch.Event, e
 	switch event.Kind {
 	case watch.Put, watch.Delete, watch.Expire:
 		b = append(append(append(b, "event: "...), event.Kind.String()...), "\ndata: "...)
-		return append(t.appendEntry(ctx, b, &event.Record, event.Kind == watch.Put), '\n')
+		b, _ = t.appendEntry(ctx, b, &event.Record, event.Kind == watch.Put) // One bad value must not end the watch.
+		return append(b, '\n')
 	case watch.Synced:
 		return append(b, "event: synced\ndata: {}\n"...)
 	case watch.Resync:
