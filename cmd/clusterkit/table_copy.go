@@ -40,7 +40,7 @@ func (c *tableCopyCmd) Run(e *env) error {
 		return err // The same command would fail again.
 	}
 	if err != nil {
-		return fmt.Errorf("%w\nCopied at least %s before that. It is safe to repeat the command",
+		return fmt.Errorf("%w\nThe pages before the failed one have copied %s. It is safe to repeat the command",
 			err, formatKeyCount(total.Copied))
 	}
 	if c.wantsJSON() {
