@@ -5,7 +5,6 @@ import (
 	"encoding/binary"
 	"reflect"
 	"strings"
-	"sync"
 
 	"github.com/cespare/xxhash/v2"
 )
@@ -18,10 +17,10 @@ import (
 //
 // It omits Node.Since, which has the tag `checksum:"-"`, because two survivors of a recovery each take it from their
 // own clock. No rule of fsm.Apply may depend on such a field.
-func (t *Topology) Checksum() uint64 { return hashValue(reflect.ValueOf(t)) }
+func (t *Topology) Checksum() uint64 { return hasher{}.hashValue(reflect.ValueOf(t)) }
 
 // hashValue returns 0 for an empty value. It hashes each part with its name, key or index, and adds up the results.
-func hashValue(v reflect.Value) (sum uint64) {
+func (h hasher) hashValue(v reflect.Value) (sum uint64) {
 	switch kind := v.Kind(); {
 	case v.IsZero(), kind == reflect.Slice && v.Len() == 0:
 	case kind == reflect.Bool:
@@ -33,10 +32,10 @@ func hashValue(v reflect.Value) (sum uint64) {
 	case kind == reflect.String:
 		return xxhash.Sum64String(v.String())
 	case kind == reflect.Pointer:
-		return hashPair(1, hashValue(v.Elem()))
+		return hashPair(1, h.hashValue(v.Elem()))
 	case kind == reflect.Struct:
-		for _, field := range hashedFieldsOf(v.Type()) {
-			if hash := hashValue(v.Field(field.index)); field.isEmbedded {
+		for _, field := range h.fieldsOf(v.Type()) {
+			if hash := h.hashValue(v.Field(field.index)); field.isEmbedded {
 				sum += hash // JSON lists its fields among the others.
 			} else if hash != 0 {
 				sum += hashPair(field.name, hash)
@@ -46,7 +45,7 @@ func hashValue(v reflect.Value) (sum uint64) {
 		return xxhash.Sum64(v.Bytes())
 	default: // A test rejects a field of any kind that is left, other than a slice or a map.
 		for key, value := range v.Seq2() {
-			sum += hashPair(hashValue(key), hashValue(value))
+			sum += hashPair(h.hashValue(key), h.hashValue(value))
 		}
 	}
 	return sum
@@ -59,12 +58,12 @@ type hashedField struct {
 	isEmbedded bool
 }
 
-// hashedFields caches the results of hashedFieldsOf, because reading the tags takes longer than hashing the values.
-var hashedFields sync.Map
+// A hasher remembers the fields of each struct, because reading the tags takes longer than hashing the values.
+type hasher map[reflect.Type][]hashedField
 
-func hashedFieldsOf(t reflect.Type) []hashedField {
-	if known, ok := hashedFields.Load(t); ok {
-		return known.([]hashedField)
+func (h hasher) fieldsOf(t reflect.Type) []hashedField {
+	if known, ok := h[t]; ok {
+		return known
 	}
 	var fields []hashedField
 	for f := range t.Fields() {
@@ -73,7 +72,7 @@ func hashedFieldsOf(t reflect.Type) []hashedField {
 			fields = append(fields, hashedField{f.Index[0], xxhash.Sum64String(cmp.Or(name, f.Name)), f.Anonymous})
 		}
 	}
-	hashedFields.Store(t, fields)
+	h[t] = fields
 	return fields
 }
 

@@ -36,7 +36,8 @@ func TestChecksum_DependsOnlyOnWhatIsStored(t *testing.T) {
 		"swapped fields":        {Offsets{Epoch: 1, Revision: 2}, Offsets{Epoch: 2, Revision: 1}, false},
 		"swapped map values":    {map[string]int{"a": 1, "b": 2}, map[string]int{"a": 2, "b": 1}, false},
 	} {
-		if got := hashValue(reflect.ValueOf(tt.a)) == hashValue(reflect.ValueOf(tt.b)); got != tt.areSame {
+		h := hasher{}
+		if got := h.hashValue(reflect.ValueOf(tt.a)) == h.hashValue(reflect.ValueOf(tt.b)); got != tt.areSame {
 			t.Errorf("%s: the checksums are equal: got %t, want %t", name, got, tt.areSame)
 		}
 	}
