@@ -46,16 +46,23 @@ step() {
 	return $status
 }
 
-# The headline figures. A ratio between two systems varies more from one run of the harness to the next than within a
-# run, so the pages give the range of separate runs. Each takes less than three minutes.
-large=("$peers" run -keys 1000000 -duration 10s)
-runs=3 step loads "${large[@]}" -workload write,read -system table,etcd-batched,dragonboat,redis
-step loads-512 "${large[@]}" -workload write -callers 512 -system table,etcd-batched,dragonboat
-
-# One round is too few: its median outage after a kill of the leader can be 21 ms in one run, and 32 ms in the next.
+# A ratio between two systems varies more from one run of the harness to the next than within a run, so the pages give
+# each comparison as its range over separate runs.
 leases=table,table-lease-50ms,table-lease-20ms
-step failover $peers failover -keys 100000 -trials 5 -rounds 3 -system $leases,etcd-fastest,etcd \
+runs=3 step failover $peers failover -keys 100000 -trials 5 -system $leases,etcd-fastest,etcd \
 	-kinds kill-follower,kill-leader,lose-follower,lose-leader
+runs=3 step loads $peers run -keys 1000000 -duration 10s -workload write,read -system table,etcd-batched,dragonboat,redis
+runs=3 step rows $peers rows
+runs=3 step ycsb $peers run -system table,etcd-batched,redis -workload ycsb-a,ycsb-b,ycsb-c,ycsb-f,ycsb-d,ycsb-e \
+	-duration 3s
+runs=3 step machine-map $peers run -workload overwrite -duration 6s -system statemachine,dragonboat
+runs=3 step store bin/bench store -rounds 1
+runs=3 step shards bin/bench shards -rounds 1
+
+# The three examples, with the numbers of nodes that their run.sh starts.
+examples=(bin/bench run -workload write -partitions 16 -duration 3s -rounds 3)
+runs=3 step clients "${examples[@]}" -nodes 10 -system sync,async
+runs=3 step server-side "${examples[@]}" -nodes 6 -system server-side
 
 step plots $peers run -system table,etcd -workload write -rate 2000 -fault kill,pause -duration 9s -plots bin/plots &&
 	cp bin/plots/throughput-through-a-fault-write-2000-s-kill.svg docs/failover.svg
@@ -63,11 +70,8 @@ step join bin/bench join -megabytes 1000 -rounds 3 -plots bin/plots &&
 	cp bin/plots/requests-through-a-join-table.svg bench/results/join.svg
 step slow bin/bench slow -system table -rounds 3
 step slow-store bin/bench slow -system store-blocked,store-slow -rounds 3
-step store bin/bench store -rounds 5
-step shards bin/bench shards
 step scan bin/bench scan
 step archive bin/bench archive
-runs=3 step rows $peers rows
 step footprint bin/bench footprint
 step lookup bin/bench lookup
 step hook bin/bench form -system plain -joins 1 -kill -rounds 3
@@ -77,22 +81,11 @@ step scale bin/bench scale -nodes 10,30 -kills 6 -idle 5s
 step scale-100 bin/bench scale -nodes 100 -kills 6 -idle 5s
 step scale-virtual bin/bench scale -virtual -nodes 100,300 -kills 2 -idle 5s
 
-# Further systems and workloads, in short runs.
-step systems $peers run -workload write -callers 1,64 -duration 2s -system table,table-volatile,etcd,redis-fast-sync
-step ycsb $peers run -system table,etcd-batched,redis -workload ycsb-a,ycsb-b,ycsb-c,ycsb-f,ycsb-d,ycsb-e \
-	-duration 3s -rounds 2
-
-# The three examples, with the numbers of nodes that their run.sh starts.
-examples=(bin/bench run -workload write -partitions 16 -duration 3s -rounds 3)
-step clients "${examples[@]}" -nodes 10 -system sync,async
-step server-side "${examples[@]}" -nodes 6 -system server-side,tableserver-http
-
 # Methods. A room has only strings and numbers, so the table need not decode a new value to verify it.
 step methods bin/bench run -system method -workload small-rooms,large-rooms,busy-room,refusing-room \
 	-duration 3s -rounds 5
 
-# State machines.
-step machine-map $peers run -workload overwrite -rounds 3 -duration 6s -system statemachine,table,dragonboat
+# A state machine on SQLite.
 step machine-ledger $peers run -workload deposit -rounds 3 -duration 6s -system ledger
 
 # The remaining steps run only by name.

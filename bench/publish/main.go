@@ -6,7 +6,8 @@
 //	<!-- bench/publish: loads -->
 //	<!-- end -->
 //
-// tables.go declares what each table shows, and sentences.go does the same for single sentences.
+// tables.go declares what each table shows, and sentences.go does the same for single sentences. formats.go turns the
+// runs of a step into the text of a cell.
 package main
 
 import (
@@ -35,18 +36,14 @@ var place = regexp.MustCompile(`(?s)(<!-- bench/publish: (\S+) -->\n).*?(<!-- en
 // "failover". A step with several runs numbers them: "loads.1", "loads.2".
 type results map[string]*report.Report
 
-// step returns the samples of all runs of a step, or nil if it has not been measured.
-func (r results) step(name string) (merged *report.Report) {
+// step returns the runs of a step, or nil if it has not been measured.
+func (r results) step(name string) (found runs) {
 	for _, run := range slices.Sorted(maps.Keys(r)) {
-		if stepOf(run) != name {
-			continue
+		if stepOf(run) == name {
+			found = append(found, r[run])
 		}
-		if merged == nil {
-			merged = new(report.Report)
-		}
-		merged.Merge(r[run])
 	}
-	return merged
+	return found
 }
 
 func stepOf(run string) string {
@@ -115,7 +112,7 @@ func (r results) render(name string) (string, error) {
 	case "steps":
 		return r.listSteps().String(), nil
 	case "regressions":
-		return r.listRegressionChecks().String(), nil
+		return listRegressionChecks().String(), nil
 	}
 	if declared, ok := tables[name]; ok {
 		rendered, _ := declared.render(r)
@@ -136,7 +133,9 @@ func (r results) listSteps() report.Table {
 		if run.Load != nil && run.Load.Busy() {
 			conditions += ", **busy with other programs**"
 		}
-		steps[conditions] = append(steps[conditions], code(step))
+		if name := code(stepOf(step)); !slices.Contains(steps[conditions], name) {
+			steps[conditions] = append(steps[conditions], name)
+		}
 	}
 	list := report.Table{{"measured on", "steps"}}
 	for _, conditions := range slices.Sorted(maps.Keys(steps)) {
@@ -145,17 +144,11 @@ func (r results) listSteps() report.Table {
 	return list
 }
 
-// listRegressionChecks shows each check alongside the advantage in the published results.
-func (r results) listRegressionChecks() report.Table {
-	list := report.Table{{"check", "peer", "measured advantage", "fails below"}}
+// listRegressionChecks shows each check with its minimum.
+func listRegressionChecks() report.Table {
+	list := report.Table{{"check", "peer", "fails below an advantage of"}}
 	for _, c := range regressions.Checks {
-		measured := ""
-		if run := r.step(c.Step); run != nil {
-			if advantage, ok := run.Advantage(c.System, c.Peer, c.Metric); ok {
-				measured = number(advantage)
-			}
-		}
-		list = append(list, []string{c.Title, code(c.Peer), measured, number(c.Minimum)})
+		list = append(list, []string{c.Title, code(c.Peer), number(c.Minimum)})
 	}
 	return list
 }

@@ -39,9 +39,14 @@ func TestPages_ShowThePublishedResults(t *testing.T) {
 			t.Errorf("no page shows %s: add its markers to a page, or delete it", name)
 		}
 	}
+	for name, declared := range tables {
+		if _, omitted := declared.render(measured); len(omitted) > 0 {
+			t.Errorf("the table %s lacks %q: run its step of bench/report.sh", name, omitted)
+		}
+	}
 }
 
-// twoRounds has a system that is twice as fast as its peer in one round, and three times in the other.
+// twoRounds returns one run with two samples of each system.
 func twoRounds() *report.Report {
 	run := report.New("bench")
 	rate := report.Metric{Name: "write: rate", HigherIsBetter: true}
@@ -56,45 +61,60 @@ func TestRender_ShowsOnlyWhatWasMeasured(t *testing.T) {
 		rows: []line{{title: "writes", metric: "write"}, {title: "reads", metric: "read"}},
 		columns: []line{
 			{title: "rate", step: "loads"},
-			{title: "ratio", step: "loads", show: ratioTo("peer")},
+			{title: "ratio of one run", step: "loads", show: advantageOver("peer")},
 			{title: "later", step: "not-measured"},
 		},
 	}
 	got, omitted := declared.render(results{"loads": twoRounds()})
-	want := report.Table{{"load", "rate", "ratio"}, {"writes", "27,300 (24,700–30,000)", "2.5 (2–3)"}}
-	if !reflect.DeepEqual(got, want) || !slices.Equal(omitted, []string{"reads", "later"}) {
+	want := report.Table{{"load", "rate"}, {"writes", "27,300 (24,700–30,000)"}}
+	if !reflect.DeepEqual(got, want) || !slices.Equal(omitted, []string{"reads", "ratio of one run", "later"}) {
 		t.Errorf("got this table without %q:\n%s\nwant:\n%s", omitted, got, want)
 	}
 }
 
-func TestSentence_GivesTheRangeOfAllRunsOfAStep(t *testing.T) {
-	run := func(ours, peer float64) *report.Report {
-		run := report.New("bench")
-		run.Add("ours", report.Metric{Name: "rate"}, ours)
-		run.Add("peer", report.Metric{Name: "rate"}, peer)
-		return run
+// runOf returns a run in which both systems have the same figure as a rate and as an outage.
+func runOf(ours, peer float64) *report.Report {
+	run := report.New("bench")
+	for _, metric := range []report.Metric{{Name: "rate", HigherIsBetter: true}, {Name: "outage"}} {
+		run.Add("ours", metric, ours-1, ours, ours+100)
+		run.Add("peer", metric, peer)
 	}
-	measured := results{"loads.1": run(40, 20), "loads.2": run(15, 10), "loads.3": run(54, 30), "loads-512": run(9, 1)}
+	return run
+}
+
+func TestFormats_ShowEveryRun(t *testing.T) {
+	three := runs{runOf(40, 20), runOf(15, 10), runOf(24, 30)}
+	for _, c := range []struct {
+		name         string
+		show         format
+		runs         runs
+		metric, want string
+	}{
+		{"medians", rangeOfMedians, three, "rate", "15–40"},
+		{"rates", advantageOver("peer"), three, "rate", "0.8–2"},
+		{"durations", advantageOver("peer"), three, "outage", "0.5–1.25"},
+		{"two runs", advantageOver("peer"), three[:2], "rate", ""},
+		{"a run without the figure", advantageOver("peer"), append(runs{report.New("bench")}, three...), "rate", ""},
+		{"a target that all reach", againstTarget(15), three, "rate", "15–40; every run reaches 15"},
+		{"a target that one misses", againstTarget(16), three, "rate", "15–40; the slowest run **misses** 16"},
+	} {
+		if got := c.show(c.runs, "ours", c.metric); got != c.want {
+			t.Errorf("%s: got %q, want %q", c.name, got, c.want)
+		}
+	}
+}
+
+func TestSentence_UsesAllRunsOfItsStep(t *testing.T) {
+	measured := results{"a.1": runOf(40, 20), "a.2": runOf(15, 10), "a.3": runOf(54, 30), "a-512": runOf(9, 1)}
 	declared := sentence{
 		text:    "It is %s times as fast.",
-		figures: []line{{step: "loads", system: "ours", metric: "rate", show: rangeOfRatiosTo("peer")}},
+		figures: []line{{step: "a", system: "ours", metric: "rate", show: advantageOver("peer")}},
 	}
 	if got, err := declared.render(measured); err != nil || got != "It is 1.5–2 times as fast.\n" {
 		t.Errorf("got %q and error %v, want the range 1.5–2", got, err)
 	}
-	if _, err := declared.render(results{}); err == nil || !strings.Contains(err.Error(), "report.sh loads") {
+	if _, err := declared.render(results{}); err == nil || !strings.Contains(err.Error(), "report.sh a") {
 		t.Errorf("without results: got %v, want an error that names the step", err)
-	}
-}
-
-func TestGainOver_IsAboveOneForTheBetterSystem(t *testing.T) {
-	run := twoRounds()
-	run.Add("ours", report.Metric{Name: "restart"}, 2)
-	run.Add("peer", report.Metric{Name: "restart"}, 80)
-	for metric, want := range map[string]string{"write: rate": "2.5 (2–3)", "restart": "40"} {
-		if got := gainOver("peer")(run, "ours", metric); got != want {
-			t.Errorf("%s: got %q, want %q", metric, got, want)
-		}
 	}
 }
 

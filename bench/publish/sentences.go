@@ -22,9 +22,15 @@ var sentences = map[string]sentence{
 			{step: "footprint", system: "table", metric: "other modules", show: median},
 		},
 	},
-	"one-caller": {
-		text:    "A single caller makes only %s writes a second, because each write waits for the disks.",
-		figures: []line{{step: "systems", system: "table", metric: "write, 1 caller: throughput", show: median}},
+	"failover-method": {
+		text:    "Each range covers three runs of `bench/report.sh failover` on %s. A ratio above 1 favors ClusterKit.",
+		figures: []line{{step: "failover", show: machine}},
+	},
+	"ledger": {
+		text: "The ledger of [examples/sqlite](../../examples/sqlite) takes %s deposits a second from 64 callers.",
+		figures: []line{
+			{step: "machine-ledger", system: "ledger", metric: "deposit, 64 callers: throughput", show: medianAndRange},
+		},
 	},
 	"scale-in-brief": {
 		text: "Among 100 nodes without data, a node learns the new primaries %s ms after the leader is killed, " +

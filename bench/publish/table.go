@@ -1,9 +1,8 @@
 package main
 
 import (
-	"fmt"
 	"slices"
-	"strconv"
+	"strings"
 
 	"github.com/skshohagmiah/clusterkit/internal/lab/report"
 )
@@ -15,9 +14,10 @@ import (
 // ": p99". Their cell then shows the metric "write: p99" of etcd, from the results of the step loads.
 type table struct {
 	// all applies to every cell. Its title is that of the first column.
-	all line
-	// Without rows, the table has one for each system that all.step has measured.
+	all           line
 	rows, columns []line
+	// measuredRows, if set, replaces rows. It gets the first run of all.step.
+	measuredRows func(*report.Report) []line
 }
 
 // line is a row, a column, or a figure in a sentence.
@@ -28,14 +28,11 @@ type line struct {
 	show format
 }
 
-// format returns the text of a cell, or "" if the run lacks the figure.
-type format func(run *report.Report, system, metric string) string
-
 // render returns the rows and columns that have a figure, and the titles of the others.
 func (t table) render(measured results) (rendered report.Table, omitted []string) {
 	rows, columns := slices.Clone(t.rows), slices.Clone(t.columns)
-	if run := measured.step(t.all.step); rows == nil && run != nil {
-		rows = systems(run.Systems()...)
+	if runs := measured.step(t.all.step); t.measuredRows != nil && runs != nil {
+		rows = t.measuredRows(runs[0])
 	}
 	isEmpty := func(l line, rows, columns []line) bool {
 		for _, row := range rows {
@@ -79,76 +76,27 @@ func (t table) cell(measured results, row, column line) string {
 
 // figure returns the text for a line that has all its fields, or "" if the figure has not been measured.
 func (r results) figure(l line) string {
-	run := r.step(l.step)
-	if run == nil {
+	runs := r.step(l.step)
+	if runs == nil {
 		return ""
 	}
-	return l.show(run, l.system, l.metric)
+	return l.show(runs, l.system, l.metric)
 }
 
-// systems returns a line for each system, with its name as the title.
-func systems(names ...string) (lines []line) {
-	for _, name := range names {
+// eachSystem returns a line for each system of a run.
+func eachSystem(run *report.Report) (lines []line) {
+	for _, name := range run.Systems() {
 		lines = append(lines, line{title: code(name), system: name})
 	}
 	return lines
 }
 
-func medianAndRange(run *report.Report, system, metric string) string {
-	return summarize(run.Find(system, metric))
-}
-
-func median(run *report.Report, system, metric string) string {
-	if series := run.Find(system, metric); series != nil {
-		return number(series.Median())
-	}
-	return ""
-}
-
-func durability(run *report.Report, system, _ string) string { return run.Durability[system] }
-
-// ratioTo divides each sample by the one that a peer has in the same round.
-func ratioTo(peer string) format {
-	return func(run *report.Report, system, metric string) string {
-		return summarize(new(run.Ratios(system, peer, metric)))
-	}
-}
-
-// gainOver is like ratioTo, but half the duration is also a gain of 2.
-func gainOver(peer string) format {
-	return func(run *report.Report, system, metric string) string {
-		if series := run.Find(system, metric); series != nil && !series.HigherIsBetter {
-			return ratioTo(system)(run, peer, metric)
+// eachRow returns a line for each row that the subcommand rows has measured, so that none can be left out.
+func eachRow(run *report.Report) (lines []line) {
+	for _, name := range run.Headlines {
+		if !strings.Contains(name, ", advantage over ") {
+			lines = append(lines, line{title: code(name), metric: name})
 		}
-		return ratioTo(peer)(run, system, metric)
 	}
-}
-
-// rangeOfRatiosTo is like ratioTo, but shows only the lowest and the highest ratio.
-func rangeOfRatiosTo(peer string) format {
-	return func(run *report.Report, system, metric string) string {
-		samples := run.Ratios(system, peer, metric).Samples
-		if len(samples) == 0 {
-			return ""
-		}
-		return number(slices.Min(samples)) + "–" + number(slices.Max(samples))
-	}
-}
-
-// summarize returns the median, followed by the range if the samples differ.
-func summarize(series *report.Series) string {
-	if series == nil || len(series.Samples) == 0 {
-		return ""
-	}
-	low, high := number(slices.Min(series.Samples)), number(slices.Max(series.Samples))
-	if low == high {
-		return low
-	}
-	return fmt.Sprintf("%s (%s–%s)", number(series.Median()), low, high)
-}
-
-// number keeps three significant digits, because no measurement here repeats to more than that.
-func number(value float64) string {
-	rounded, _ := strconv.ParseFloat(strconv.FormatFloat(value, 'g', 3, 64), 64) // The text is a valid number.
-	return report.Number(rounded)
+	return lines
 }

@@ -1,37 +1,42 @@
 package main
 
-import "slices"
+import (
+	"slices"
+	"strings"
+)
 
 // tables has the tables that a page can ask for, by name.
 var tables = map[string]table{
-	"ratios": {
-		all: line{title: "a table, 64 callers", step: "loads", system: "table"},
-		rows: []line{
-			{title: "durable writes", metric: writeRate},
-			{title: "linearizable reads", metric: readRate},
-		},
-		columns: []line{
-			{title: "× etcd", show: rangeOfRatiosTo("etcd-batched")},
-			{title: "× dragonboat", show: rangeOfRatiosTo("dragonboat")},
-			{title: "× Redis", show: rangeOfRatiosTo("redis")},
-		},
-	},
 	"loads": {
-		all:  line{title: "system", step: "loads"},
+		all:  line{title: "system", step: "loads", show: rangeOfMedians},
 		rows: loadRows,
 		columns: []line{
-			durabilityColumn,
+			{title: "an acknowledged write is on", show: durability},
 			{title: "writes/s", metric: writeRate},
-			{title: "p99, ms", metric: "write, 64 callers: p99", show: median},
+			{title: "p99, ms", metric: "write, 64 callers: p99"},
 			{title: "reads/s", metric: readRate},
-			{title: "p99, ms", metric: "read, 64 callers: p99", show: median},
-			{title: "peak MB per node", metric: "write, 64 callers: peak memory per node", show: median},
+			{title: "p99, ms", metric: "read, 64 callers: p99"},
+			{title: "peak MB per node", metric: "write, 64 callers: peak memory per node"},
 		},
 	},
-	"loads-512": {
-		all:     line{title: "512 callers", step: "loads-512"},
-		rows:    loadRows[:3], // The step leaves out Redis.
-		columns: []line{{title: "writes/s", metric: "write, 512 callers: throughput"}},
+	"ratios": {
+		all:  line{title: "ClusterKit's rate", step: "loads", system: "table"},
+		rows: []line{{title: "writes", metric: writeRate}, {title: "reads", metric: readRate}},
+		columns: []line{
+			{title: "× etcd", show: advantageOver("etcd-batched")},
+			{title: "× dragonboat", show: advantageOver("dragonboat")},
+			{title: "× Redis", show: advantageOver("redis")},
+		},
+	},
+	"rows": {
+		all:          line{title: "feature/interface/size/callers", step: "rows", system: "table"},
+		measuredRows: eachRow,
+		columns: []line{
+			{title: "ClusterKit", show: rangeOfMedians},
+			{title: "unit", show: unit},
+			{title: "× etcd", show: advantageOver("etcd")},
+			{title: "× dragonboat", show: advantageOver("dragonboat")},
+		},
 	},
 	"footprint": {
 		all:  line{title: "program", step: "footprint", show: median},
@@ -53,39 +58,29 @@ var tables = map[string]table{
 			{title: "ns"},
 		},
 	},
-	"systems": {
-		all:  line{title: "with only 10,000 keys", step: "systems"},
-		rows: systems("table", "table-volatile", "etcd", "redis-fast-sync"),
-		columns: []line{
-			durabilityColumn,
-			{title: "writes/s, 1 caller", metric: "write, 1 caller: throughput"},
-			{title: "writes/s, 64 callers", metric: writeRate},
-			{title: "peak MB per node", metric: "write, 64 callers: peak memory per node"},
-		},
-	},
 	"outages-in-brief": {
-		all: line{title: "median outage, ms", step: "failover", show: median},
+		all: line{title: "median outage, ms", step: "failover", show: rangeOfMedians},
 		rows: slices.DeleteFunc(slices.Clone(failoverRows), func(row line) bool {
-			return row.system == "table-lease-50ms"
+			return strings.HasPrefix(row.system, "table-lease-")
 		}),
-		columns: outageColumns[1:], // The README gives a kill of the leader as a range over runs.
+		columns: outageColumns,
 	},
 	"outages": {
-		all:     line{title: "outage, ms", step: "failover"},
+		all:     line{title: "median outage, ms", step: "failover", show: rangeOfMedians},
 		rows:    failoverRows,
 		columns: outageColumns,
 	},
-	"slow": {all: line{title: "system", step: "slow"}, columns: []line{
+	"slow": {all: line{title: "system", step: "slow"}, measuredRows: eachSystem, columns: []line{
 		{title: "impaired / healthy rate", metric: "slow node: impaired / healthy rate"},
 		{title: "roles moved, s", metric: "slow node: roles moved"},
 		{title: "roles returned, s", metric: "slow node: roles returned"},
 	}},
-	"slow-store": {all: line{title: "system", step: "slow-store"}, columns: []line{
+	"slow-store": {all: line{title: "system", step: "slow-store"}, measuredRows: eachSystem, columns: []line{
 		{title: "writes over 100 ms, %", metric: "slow store: writes over 100 ms"},
 		{title: "impaired / healthy rate", metric: "slow store: impaired / healthy rate"},
 	}},
 	"store": {
-		all: line{title: "a map on three nodes", step: "store"},
+		all: line{title: "a map on three nodes", step: "store", show: rangeOfMedians},
 		rows: []line{
 			{title: "writes/s, callers inside the nodes", metric: "own store: writes inside the nodes"},
 			{title: "writes/s, each an HTTP request", metric: "own store: writes over HTTP"},
@@ -94,7 +89,7 @@ var tables = map[string]table{
 		columns: []line{
 			{title: "by hand", system: "store-by-hand"},
 			{title: "package `store`", system: "store"},
-			{title: "gain, ×", system: "store", show: gainOver("store-by-hand")},
+			{title: "gain, ×", system: "store", show: advantageOver("store-by-hand")},
 		},
 	},
 	"shards": {
@@ -104,9 +99,9 @@ var tables = map[string]table{
 			{title: "single calls to another node", metric: "shards: single calls to another node"},
 		},
 		columns: []line{
-			{title: "routes", system: "routes", show: median},
-			{title: "functions", system: "functions", show: median},
-			{title: "gain, ×", system: "functions", show: gainOver("routes")},
+			{title: "routes", system: "routes", show: rangeOfMedians},
+			{title: "functions", system: "functions", show: rangeOfMedians},
+			{title: "gain, ×", system: "functions", show: advantageOver("routes")},
 		},
 	},
 	"shard-moves": {
@@ -156,19 +151,6 @@ var tables = map[string]table{
 		},
 		columns: []line{{title: "measured"}},
 	},
-	"import": {
-		all: line{title: "`table import`", step: "import", system: "table"},
-		rows: []line{
-			{title: "one node, 20 bytes", metric: "1-node cluster, 20 bytes"},
-			{title: "one node, 1 kB", metric: "1-node cluster, 1000 bytes"},
-			{title: "three nodes, 20 bytes", metric: "3-node cluster, 20 bytes"},
-			{title: "three nodes, 1 kB", metric: "3-node cluster, 1000 bytes"},
-		},
-		columns: []line{
-			{title: "rows/s", metric: ": import"},
-			{title: "× SetMany from a client", metric: ": import / SetMany"},
-		},
-	},
 	"methods": {
 		all: line{title: "`Method`, 64 callers", step: "methods", system: "method"},
 		rows: []line{
@@ -183,20 +165,15 @@ var tables = map[string]table{
 		},
 	},
 	"machines": {
-		all: line{title: "64 callers"},
-		rows: []line{
-			{title: "a table, under the same workload", step: "machine-map", system: "table", metric: "overwrite"},
-			{title: "a Go map", step: "machine-map", system: "statemachine", metric: "overwrite"},
-			{title: "a Go map on dragonboat", step: "machine-map", system: "dragonboat", metric: "overwrite"},
-			{title: "a ledger in SQLite", step: "machine-ledger", system: "ledger", metric: "deposit"},
-		},
+		all:  line{title: "64 callers", step: "machine-map", system: "statemachine"},
+		rows: []line{{title: "a Go map", metric: "overwrite, 64 callers: throughput"}},
 		columns: []line{
-			{title: "commands/s", metric: ", 64 callers: throughput"},
-			{title: "p99, ms", metric: ", 64 callers: p99", show: median},
+			{title: "commands/s", show: rangeOfMedians},
+			{title: "× dragonboat", show: advantageOver("dragonboat")},
 		},
 	},
 	"ycsb": {
-		all: line{title: "operations/s", step: "ycsb", metric: ", 64 callers: throughput"},
+		all: line{title: "workload", step: "ycsb", system: "table", metric: ", 64 callers: throughput"},
 		rows: []line{
 			{title: "A: 50 % updates", metric: "ycsb-a"},
 			{title: "B: 5 % updates", metric: "ycsb-b"},
@@ -205,7 +182,11 @@ var tables = map[string]table{
 			{title: "E: scans, 5 % inserts", metric: "ycsb-e"},
 			{title: "F: 50 % read-modify-write", metric: "ycsb-f"},
 		},
-		columns: systems("table", "etcd-batched", "redis"),
+		columns: []line{
+			{title: "operations/s", show: rangeOfMedians},
+			{title: "× etcd", show: advantageOver("etcd-batched")},
+			{title: "× Redis", show: advantageOver("redis")},
+		},
 	},
 	"balance": {
 		all: line{title: "primaries are balanced", step: "balance"},
@@ -218,12 +199,14 @@ var tables = map[string]table{
 	"examples": {
 		all: line{title: "example", metric: writeRate},
 		rows: []line{
-			{title: "`sync`; target: 1,500", step: "clients", system: "sync"},
-			{title: "`async`; target: 50,000", step: "clients", system: "async"},
-			{title: "`server-side`; target: 10,000", step: "server-side", system: "server-side"},
-			{title: "`tableserver`, over HTTP", step: "server-side", system: "tableserver-http"},
+			{title: "`sync`, ten nodes", step: "clients", system: "sync", show: againstTarget(1500)},
+			{title: "`async`, ten nodes", step: "clients", system: "async", show: againstTarget(50_000)},
+			{
+				title: "`server-side`, six nodes", step: "server-side", system: "server-side",
+				show: againstTarget(10_000),
+			},
 		},
-		columns: []line{{title: "writes/s"}, durabilityColumn},
+		columns: []line{{title: "writes/s"}},
 	},
 	"hook": {
 		all:  line{title: "event", step: "hook", system: "plain"},
@@ -286,8 +269,6 @@ const (
 )
 
 var (
-	durabilityColumn = line{title: "an acknowledged write is on", show: durability}
-
 	loadRows = []line{
 		{title: "ClusterKit", system: "table"},
 		{title: "etcd", system: "etcd-batched"},
@@ -297,10 +278,13 @@ var (
 
 	failoverRows = []line{
 		{title: "ClusterKit", system: "table"},
+		{title: "etcd", system: "etcd"},
+		{title: "… ÷ ClusterKit", system: "table", show: advantageOver("etcd")},
+		{title: "etcd, election timeout of 25 ms", system: "etcd-fastest"},
+		{title: "… ÷ ClusterKit", system: "table", show: advantageOver("etcd-fastest")},
 		{title: "ClusterKit, lease of 50 ms", system: "table-lease-50ms"},
 		{title: "ClusterKit, lease of 20 ms", system: "table-lease-20ms"},
-		{title: "etcd, election timeout of 25 ms", system: "etcd-fastest"},
-		{title: "etcd", system: "etcd"},
+		{title: "etcd with 25 ms ÷ that", system: "table-lease-20ms", show: advantageOver("etcd-fastest")},
 	}
 
 	outageColumns = []line{

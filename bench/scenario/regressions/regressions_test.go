@@ -1,6 +1,7 @@
 package regressions
 
 import (
+	"path/filepath"
 	"testing"
 
 	"github.com/skshohagmiah/clusterkit/internal/lab/report"
@@ -17,13 +18,28 @@ func halveSpeed(series *report.Series) {
 	}
 }
 
+// loadRuns returns the samples of all published runs of a step.
+func loadRuns(t *testing.T, step string) *report.Report {
+	t.Helper()
+	files, err := filepath.Glob("../../results/" + step + ".*json")
+	if err != nil {
+		t.Fatal(err)
+	}
+	all := new(report.Report)
+	for _, file := range files {
+		run, err := report.Load(file)
+		if err != nil {
+			t.Fatal(err)
+		}
+		all.Merge(run)
+	}
+	return all
+}
+
 func TestChecks_TellARegressionFromASlowerMachine(t *testing.T) {
 	for _, c := range Checks {
 		t.Run(c.Title, func(t *testing.T) {
-			run, err := report.Load("../../results/" + c.Step + ".json")
-			if err != nil {
-				t.Fatal(err)
-			}
+			run := loadRuns(t, c.Step)
 			if err := c.Verify(run); err != nil {
 				t.Fatalf("the published results fail: %v", err)
 			}

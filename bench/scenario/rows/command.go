@@ -20,14 +20,15 @@ import (
 // at most four minutes on two cores. Bulk rows with the same number and size share their clusters.
 const defaults = `
 	get/client/10B/64  get/client/1MB/4  get/client/200map/16  get/http/10B/64  get/cli/10B/1
-	getmany100/client/10B/1  getmany100/http/10B/4  scan10000/client/10B/1  scan10000/http/10B/1
+	getmany100/client/10B/1  getmany100/http/10B/4  getmany100/http/200map/4
+	scan10000/client/10B/1  scan10000/http/10B/1
 	set/client/100B/1  set/client/10B/64  set/client/100B/512  set/client/200map/16
 	set/http/10B/64  set/http/200map/4  set/http/1MB/4  set/cli/10B/1
 	txn2/client/10B/64  watch100/client/10B/100  watch100/http/10B/100  lock/client/0B/1
 	propose/client/10B/64
 	load20000/http/100B/1  import20000/cli/100B/1  delete20000/client/100B/1
 	backup100000/cli/100B/1  dump100000/cli/100B/1  restore100000/cli/100B/1  copy100000/cli/100B/1
-	backup500/cli/100KB/1  restore500/cli/100KB/1
+	backup500/cli/100KB/1  dump500/cli/100KB/1  restore500/cli/100KB/1
 	idle4096/client/0B/1  metrics4096/http/0B/1`
 
 type options struct {
