@@ -20,14 +20,12 @@ type feature struct {
 	start func(w *work, ctx context.Context) (job, error)
 }
 
-// layout says which clusters a feature needs.
+// layout says which clusters a feature needs. All rows with the zero layout share theirs.
 type layout int
 
 const (
-	// shared clusters serve all rows with this layout.
-	shared layout = iota
 	// bulk clusters have only the keys of the row, because one call handles all of them. A sample is one such call.
-	bulk
+	bulk layout = iota + 1
 	// partitioned clusters have as many partitions as the row's number says.
 	partitioned
 	// machine clusters run a state machine.

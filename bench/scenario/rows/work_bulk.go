@@ -48,7 +48,7 @@ func (w *work) backupPath() string { return filepath.Join(w.dir, "backup") }
 func (w *work) backup(ctx context.Context) (job, error) {
 	j := w.repeat(w.Count, func(ctx context.Context) error { return w.calls.Backup(ctx, w.backupPath()) })
 	j.finish = func(context.Context) error {
-		file, err := os.Stat(w.backupPath())
+		file, err := os.Stat(w.backupPath()) //#nosec G703 -- it is in a temporary directory
 		if err != nil {
 			return err
 		}
@@ -56,7 +56,7 @@ func (w *work) backup(ctx context.Context) (job, error) {
 		if least := int64(max(w.Count*w.Bytes/2, 1)); file.Size() < least {
 			return fmt.Errorf("the backup has %d bytes, want at least %d", file.Size(), least)
 		}
-		return os.Remove(w.backupPath())
+		return os.Remove(w.backupPath()) //#nosec G703 -- it is in a temporary directory
 	}
 	return j, w.prepare(ctx, written)
 }
@@ -91,7 +91,7 @@ func (w *work) fromFile(call func(context.Context, string) error, path string) j
 }
 
 func (w *work) writeLines(path string) error {
-	file, err := os.Create(path) //#nosec G304 -- it is in a temporary directory
+	file, err := os.Create(path) //#nosec G304 G703 -- it is in a temporary directory
 	if err != nil {
 		return err
 	}
