@@ -112,7 +112,7 @@ func (r results) render(name string) (string, error) {
 	case "steps":
 		return r.listSteps().String(), nil
 	case "regressions":
-		return listRegressionChecks().String(), nil
+		return r.listRegressionChecks().String(), nil
 	}
 	if declared, ok := tables[name]; ok {
 		rendered, _ := declared.render(r)
@@ -144,11 +144,15 @@ func (r results) listSteps() report.Table {
 	return list
 }
 
-// listRegressionChecks shows each check with its minimum.
-func listRegressionChecks() report.Table {
-	list := report.Table{{"check", "peer", "fails below an advantage of"}}
+// listRegressionChecks shows each check with its minimum, and its verdict on the samples of all published runs.
+func (r results) listRegressionChecks() report.Table {
+	list := report.Table{{"check", "peer", "fails below", "the published runs"}}
 	for _, c := range regressions.Checks {
-		list = append(list, []string{c.Title, code(c.Peer), number(c.Minimum)})
+		verdict := "pass"
+		if c.Verify(r.step(c.Step).merged()) != nil {
+			verdict = "**fail**"
+		}
+		list = append(list, []string{c.Title, code(c.Peer), number(c.Minimum), verdict})
 	}
 	return list
 }

@@ -40,16 +40,18 @@ func TestChecks_TellARegressionFromASlowerMachine(t *testing.T) {
 	for _, c := range Checks {
 		t.Run(c.Title, func(t *testing.T) {
 			run := loadRuns(t, c.Step)
-			if err := c.Verify(run); err != nil {
-				t.Fatalf("the published results fail: %v", err)
+			if _, ok := run.Advantage(c.System, c.Peer, c.Metric); !ok {
+				t.Fatalf("the results lack %q: run bench/report.sh %s", c.Metric, c.Step)
 			}
+			// The page shows this verdict. To demand a pass here would be to publish only the good runs.
+			passes := c.Verify(run) == nil
 			halveSpeed(run.Find(c.System, c.Metric))
 			if c.Verify(run) == nil {
 				t.Error("half of the published speed passes: raise the minimum")
 			}
 			halveSpeed(run.Find(c.Peer, c.Metric))
-			if err := c.Verify(run); err != nil {
-				t.Errorf("a slower machine fails: %v", err)
+			if err := c.Verify(run); (err == nil) != passes {
+				t.Errorf("a slower machine changes the verdict to %v", err)
 			}
 		})
 	}
