@@ -23,10 +23,11 @@ type foreignCodec struct{ Codec }
 func declareLargeWebShop(node *clusterkit.ClusterKit) webShop {
 	shop := declareWebShop(node)
 	for name, table := range map[string]http.Handler{
-		"cbor":     New[string](node, "cbor", Options{Codec: CBOR}),
-		"json":     New[string](node, "json", Options{Codec: JSON}),
-		"custom":   New[string](node, "custom", Options{Codec: foreignCodec{JSON}}),
-		"protobuf": New[*wrapperspb.StringValue](node, "protobuf", Options{}),
+		"documents": New[json.RawMessage](node, "documents", Options{}),
+		"cbor":      New[string](node, "cbor", Options{Codec: CBOR}),
+		"json":      New[string](node, "json", Options{Codec: JSON}),
+		"custom":    New[string](node, "custom", Options{Codec: foreignCodec{JSON}}),
+		"protobuf":  New[*wrapperspb.StringValue](node, "protobuf", Options{}),
 	} {
 		shop.Handle("/"+name+"/", http.StripPrefix("/"+name+"/", table))
 	}

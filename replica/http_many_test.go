@@ -69,7 +69,7 @@ func manyBodies(prefix string, count int, value string) (object, array string) {
 func TestServeHTTP_ReadsAndWritesManyKeys(t *testing.T) {
 	runLab(t, 1, true, declareLargeWebShop, func(l *lab[webShop]) {
 		for _, check := range []func(*testing.T, webShop){
-			checkManyShapes, checkManyRefusals, checkManyValues, checkManyTTLs, checkManyLimits,
+			checkManyShapes, checkManyRefusals, checkForgottenKey, checkManyValues, checkManyTTLs, checkManyLimits,
 		} {
 			check(l.T, l.Running()[1].App)
 		}
@@ -117,6 +117,23 @@ func checkManyRefusals(t *testing.T, shop webShop) {
 	shop.expect(t, 405, "method_not_allowed", "PUT /orders/", valid)
 	shop.expect(t, 405, "method_not_allowed", "DELETE /orders/?many=true&all=true", "")
 	shop.expect(t, 404, "not_found", "GET /orders/r", "")
+}
+
+// In the table "documents", an object is a value, and so is each of its members.
+func checkForgottenKey(t *testing.T, shop webShop) {
+	const keys, document = "/tables/documents/keys", `{"name":"Ada"}`
+	shop.expect(t, 204, "", "PUT "+keys+"?key=name", `"kept"`)
+	tooLarge := `{"name":"Ada","photo":` + jsonString(2<<20) + `}`
+	for _, body := range []string{document, "\ufeff" + document, tooLarge} {
+		shop.expect(t, 400, "add key=NAME", "PUT "+keys, body)
+	}
+	shop.expect(t, 400, "add key=NAME", "PUT "+keys+"?ttl=1h", document)
+	shop.expect(t, 400, "add key=NAME", "PUT /tables/carts/keys", `{"items":["tea"]}`)
+	shop.expect(t, 200, "kept", "GET "+keys+"?key=name", "")
+
+	shop.expectMany(t, 200, "", "PUT "+keys, `{}`)
+	shop.expectMany(t, 200, "name:written", "PUT "+keys+"?many=true", document)
+	shop.expect(t, 200, "Ada", "GET "+keys+"?key=name", "")
 }
 
 func checkManyValues(t *testing.T, shop webShop) {

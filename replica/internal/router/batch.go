@@ -7,6 +7,7 @@ import (
 	"sync"
 
 	"github.com/skshohagmiah/clusterkit/internal/util/guard"
+	"github.com/skshohagmiah/clusterkit/replica/internal/policy"
 	"github.com/skshohagmiah/clusterkit/replica/internal/protocol"
 	"github.com/skshohagmiah/clusterkit/replica/internal/tableerr"
 )
@@ -100,6 +101,8 @@ func forEachShard[T any](
 		node, _ := routes.Primary(partition)
 		byPrimary[node] = append(byPrimary[node], partition)
 	}
+	// The responses count toward a client's limit only when they have arrived.
+	concurrency := max(1, policy.PrefetchLimit(ctx, maxConcurrentRequests))
 	var running sync.WaitGroup
 	for _, partitions := range byPrimary {
 		queue := make(chan int, len(partitions))
@@ -107,7 +110,7 @@ func forEachShard[T any](
 			queue <- partition
 		}
 		close(queue)
-		for range min(len(partitions), maxConcurrentRequests) {
+		for range min(len(partitions), concurrency) {
 			running.Go(func() {
 				for partition := range queue {
 					verifyAndHandle(Shard{Partition: partition, Count: routes.PartitionCount()}, groups[partition])

@@ -56,11 +56,14 @@ func (c *scriptedCluster) dial(_ context.Context, node, _ string) (net.Conn, err
 }
 
 // newRouter returns a router with a pool. The test closes it.
-func (c *scriptedCluster) newRouter(t *testing.T) *Router {
+func (c *scriptedCluster) newRouter(t *testing.T) *Router { return c.newRouterFor(t, c) }
+
+// newRouterFor is like newRouter for a view that locates keys in another way.
+func (c *scriptedCluster) newRouterFor(t *testing.T, view Cluster) *Router {
 	group := wakeup.NewTaskGroup(client.ErrClosed)
 	t.Cleanup(group.Close)
 	transport := newPoolTransport(c, newClientPool(c, c.dial, group), group)
-	return New(Config{Cluster: c, Transport: transport, Tasks: group})
+	return New(Config{Cluster: view, Transport: transport, Tasks: group})
 }
 
 // callMethod sends one call of a method, and returns the error of the router.

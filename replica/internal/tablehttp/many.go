@@ -31,6 +31,8 @@ var (
 	errTooManyKeys = fmt.Errorf("%w: it has more than %d keys: divide it", tableerr.ErrTooLarge, maxManyKeys)
 )
 
+var byteOrderMark = []byte("\ufeff")
+
 // serveMany serves a call for many keys.
 func (t *Table) serveMany(w http.ResponseWriter, r *http.Request, query url.Values) error {
 	if preconditionsOf(r) != (preconditions{}) {
@@ -49,28 +51,35 @@ func (t *Table) serveMany(w http.ResponseWriter, r *http.Request, query url.Valu
 	return methodNotAllowed(w, "GET, HEAD, POST, PUT")
 }
 
-// readKeys reads a body that is a JSON array of keys, or a JSON object from keys to values, as opening says. The values
-// share the memory of the body. held grows by the body, and by as much again for what the call makes of it.
+// manyBody is the body of a call for many keys. The values share the memory of the text.
+type manyBody struct {
+	text   []byte
+	keys   []string
+	values [][]byte
+}
+
+// readKeys reads a body that is a JSON array of keys, or a JSON object from keys to values, as opening says.
+// held grows by the body, and by as much again for what the call makes of it.
 func readKeys(
 	w http.ResponseWriter, r *http.Request, opening jsontext.Kind, held *policy.Reservation,
-) (keys []string, values [][]byte, _ error) {
+) (manyBody, error) {
 	announced := int(bodyBytes(r, maxBodyBytes))
 	if err := held.Grow(announced); err != nil {
-		return nil, nil, err
+		return manyBody{}, err
 	}
 	body, err := readBody(w, r, maxBodyBytes)
 	if err != nil {
-		return nil, nil, err
+		return manyBody{}, err
 	}
 	held.Shrink(announced)
 	if err := held.Grow(2 * len(body)); err != nil {
-		return nil, nil, err
+		return manyBody{}, err
 	}
-	keys, values, err = parseKeys(body, opening)
+	keys, values, err := parseKeys(body, opening)
 	if err == nil || errors.Is(err, errEmptyKey) || errors.Is(err, errTooManyKeys) {
-		return keys, values, err
+		return manyBody{text: body, keys: keys, values: values}, err
 	}
-	return nil, nil, fmt.Errorf(`%w: the body of a %s for many keys is invalid: %.300s: `+
+	return manyBody{}, fmt.Errorf(`%w: the body of a %s for many keys is invalid: %.300s: `+
 		`read keys with a POST of ["a","b"], and write them with a PUT of {"a":1,"b":2}`,
 		tableerr.ErrInvalid, r.Method, err.Error())
 }
@@ -80,7 +89,7 @@ func parseKeys(body []byte, opening jsontext.Kind) (keys []string, values [][]by
 	if !utf8.Valid(body) {
 		return nil, nil, errors.New("it is not UTF-8, so convert it")
 	}
-	body = bytes.TrimPrefix(body, []byte("\ufeff"))
+	body = bytes.TrimPrefix(body, byteOrderMark)
 	decoder := jsontext.NewDecoder(bytes.NewBuffer(body), jsontext.AllowDuplicateNames(true))
 	if token, err := decoder.ReadToken(); err != nil || token.Kind() != opening {
 		return nil, nil, fmt.Errorf("it does not start with %s", opening)

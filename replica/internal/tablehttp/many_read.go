@@ -46,8 +46,8 @@ func keysToRead(w http.ResponseWriter, r *http.Request, query url.Values, held *
 		if err := checkParameters(query, "many"); err != nil {
 			return nil, err
 		}
-		keys, _, err := readKeys(w, r, '[', held)
-		return keys, err
+		body, err := readKeys(w, r, '[', held)
+		return body.keys, err
 	}
 	keys := query["key"]
 	query.Del("key")

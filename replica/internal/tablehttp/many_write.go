@@ -1,6 +1,7 @@
 package tablehttp
 
 import (
+	"bytes"
 	"context"
 	"errors"
 	"fmt"
@@ -8,10 +9,15 @@ import (
 	"net/http"
 	"net/url"
 
+	"github.com/skshohagmiah/clusterkit/internal/codec"
 	"github.com/skshohagmiah/clusterkit/replica/internal/policy"
 	"github.com/skshohagmiah/clusterkit/replica/internal/rawtable"
 	"github.com/skshohagmiah/clusterkit/replica/internal/tableerr"
 )
+
+// errAmbiguousBody keeps a PUT whose key was forgotten from overwriting the keys that the fields of its value name.
+var errAmbiguousBody = fmt.Errorf("%w: the request has no key, and its body is a valid value of this table: "+
+	"add key=NAME to store it as one value, or many=true to write each member as a key", tableerr.ErrInvalid)
 
 // serveWriteMany has the effect of a PUT for each member of the object in the body.
 func (t *Table) serveWriteMany(
@@ -33,16 +39,20 @@ func (t *Table) serveWriteMany(
 	if options.Err != nil {
 		return options.Err
 	}
-	keys, documents, err := readKeys(w, r, '{', held)
+	body, err := readKeys(w, r, '{', held)
 	if err != nil {
 		return err
+	}
+	keys := body.keys
+	if len(keys) > 0 && !query.Has("many") && t.isValue(body.text) {
+		return errAmbiguousBody
 	}
 	if err := held.Grow(len(keys) * bytesPerKey); err != nil {
 		return err
 	}
 	byKey := make(map[string][]byte, len(keys))
 	for i, key := range keys {
-		if byKey[key] = documents[i]; len(byKey) == i {
+		if byKey[key] = body.values[i]; len(byKey) == i {
 			return fmt.Errorf("%w: the body repeats the key %.100q: write each key once", tableerr.ErrInvalid, key)
 		}
 	}
@@ -57,6 +67,15 @@ func (t *Table) serveWriteMany(
 	defer recycle()
 	writeResults(w, r, appendOutcomes(append(buffer, resultsStart...), keys, failures), failure)
 	return nil
+}
+
+// isValue reports whether a PUT of one key would accept a JSON object, apart from its size.
+func (t *Table) isValue(object []byte) bool {
+	if t.encodePlain != nil {
+		return false // No object is a string, and this saves parsing it again.
+	}
+	_, err := t.encodeJSON("", false, nil, bytes.TrimPrefix(object, byteOrderMark))
+	return err == nil || errors.Is(err, codec.ErrTooLarge)
 }
 
 // writeMany stores the documents of distinct keys. It returns the errors of the keys that have failed.
