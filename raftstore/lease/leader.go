@@ -223,7 +223,7 @@ func (l *Leases) advanceRounds() {
 		}
 		l.leader.mu.Unlock()
 		if ownGrant != nil {
-			l.applyGrant(*ownGrant)
+			l.receiveGrant(*ownGrant)
 		}
 		l.writeFrames(out)
 		if due > now {

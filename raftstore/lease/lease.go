@@ -217,9 +217,9 @@ func (l *Leases) observeVoters() voterState {
 	return voterState{Voters: voters, Since: l.votersSince, Self: l.config.Self.UUID}
 }
 
-// receiveGrant handles a grant from another node. It defers a grant for a registration that this node has not
-// applied yet. Without that grant, the node would get its primary roles back before its lease. To the protocol,
-// a deferred grant is a delayed message.
+// receiveGrant handles a grant, even one of this node's own. It defers a grant for a registration that this node has
+// not applied yet. Without that grant, the node would get its primary roles back before its lease. To the
+// protocol, a deferred grant is a delayed message.
 func (l *Leases) receiveGrant(g grant) {
 	if g.Registration <= l.config.Topology.Registration() {
 		l.applyGrant(g)

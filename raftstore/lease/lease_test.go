@@ -65,27 +65,32 @@ func TestLeases_PartitionedHolderExpiresFirst(t *testing.T) {
 	})
 }
 
-// The leader applies a registration before the follower does, so its first grant may arrive early.
+// The leader grants leases from its committed topology, which a node's lookups follow a moment later. The first grant
+// may therefore arrive early, even at the leader itself.
 func TestLeases_EarlyGrantTakesEffectWithTheRegistration(t *testing.T) {
 	t.Parallel()
-	bubble.Test(t, func(t *testing.T) {
-		cluster := newTestCluster(t, 3, 3)
-		follower := cluster.nodes[2]
-		follower.registration.Store(0)
-		cluster.run()
-		cluster.elect(0, 1)
-		cluster.eventually(100*time.Millisecond, "the leader holds a lease", cluster.nodes[0].hasLease)
-		cluster.consistently(testDuration/8, "no lease before the registration is applied", func() bool {
-			return follower.Remaining() == 0
-		})
+	for name, i := range map[string]int{"leader": 0, "follower": 2} {
+		t.Run(name, func(t *testing.T) {
+			bubble.Test(t, func(t *testing.T) {
+				cluster := newTestCluster(t, 3, 3)
+				late := cluster.nodes[i]
+				late.registration.Store(0)
+				cluster.run()
+				cluster.elect(0, 1)
+				cluster.eventually(100*time.Millisecond, "another node holds a lease", cluster.nodes[1].hasLease)
+				cluster.consistently(testDuration/8, "no lease before the registration is applied", func() bool {
+					return late.Remaining() == 0
+				})
 
-		follower.registration.Store(cluster.member(2).Registration)
-		cluster.wakeAll()
-		cluster.eventually(time.Millisecond, "the follower holds a lease", follower.hasLease)
-		if left := follower.Remaining(); left > testDuration-testDuration/8 {
-			t.Errorf("the lease has %v left, but it must count from its request", left)
-		}
-	})
+				late.registration.Store(cluster.member(i).Registration)
+				cluster.wakeAll()
+				cluster.eventually(time.Millisecond, "the node holds a lease", late.hasLease)
+				if left := late.Remaining(); left > testDuration-testDuration/8 {
+					t.Errorf("the lease has %v left, but it must count from its request", left)
+				}
+			})
+		})
+	}
 }
 
 // Each host in turn rejects inbound traffic to its cluster port for about a second, starting at various
