@@ -30,8 +30,8 @@ func (r *Restoration) writeTables(ctx context.Context) error {
 	sends, ctx := errgroup.WithContext(ctx)
 	sends.SetLimit(chunksInFlight)
 	err := r.readAgain(ctx, topology.TableStore, func(chunk Chunk) error {
-		start := []byte(`{"store":"` + topology.TableStore + `","data":`)
-		body, isOrdered, err := r.Plan.AppendWrite(start, chunk.Data)
+		const start = `{"store":"` + topology.TableStore + `","data":`
+		body, isOrdered, err := r.Plan.AppendWrite(append(sender.emptyBody(), start...), chunk.Data)
 		if err != nil || len(body) == len(start) {
 			return err
 		}
@@ -47,22 +47,41 @@ func (r *Restoration) writeTables(ctx context.Context) error {
 	return err
 }
 
-// chunkSender sends the requests of a restore. Its method may be called concurrently.
+// chunkSender sends the requests of a restore. Its methods may be called concurrently.
 type chunkSender struct {
-	// mu protects client, which has the node that responded last. Each request changes nodes in a copy.
-	mu     sync.Mutex
+	// mu protects the next two fields.
+	mu sync.Mutex
+	// client has the node that responded last. Each request changes nodes in a copy.
 	client adminclient.Batch
+	// freeBodies are those of finished requests.
+	freeBodies [][]byte
 	// isOverloaded means that a node has lacked room for a request, as under a low limit for the client's bytes. From
 	// then on, each attempt takes all places.
 	isOverloaded atomic.Bool
 	places       *semaphore.Weighted
 }
 
+// emptyBody returns memory for the next request, or nil.
+func (s *chunkSender) emptyBody() []byte {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	last := len(s.freeBodies) - 1
+	if last < 0 {
+		return nil
+	}
+	body := s.freeBodies[last]
+	s.freeBodies = s.freeBodies[:last]
+	return body[:0]
+}
+
+// send takes over the memory of body.
 func (s *chunkSender) send(ctx context.Context, body []byte) error {
 	s.mu.Lock()
 	client := s.client
 	s.mu.Unlock()
+	attempts := 0
 	err := client.Retry(ctx, func(ctx context.Context) error {
+		attempts++
 		places := int64(1)
 		if s.isOverloaded.Load() {
 			places = chunksInFlight
@@ -78,10 +97,14 @@ func (s *chunkSender) send(ctx context.Context, body []byte) error {
 		}
 		return err
 	})
-	if err == nil {
-		s.mu.Lock()
-		defer s.mu.Unlock()
-		s.client = client
+	if err != nil {
+		return err
 	}
-	return err
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.client = client
+	if attempts == 1 { // The transport may still be reading the body of a failed attempt.
+		s.freeBodies = append(s.freeBodies, body)
+	}
+	return nil
 }

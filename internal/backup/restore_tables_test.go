@@ -106,6 +106,37 @@ func TestWriteTables_TakesTurnsIfTheNodeHasNoRoom(t *testing.T) {
 	}
 }
 
+func TestWriteTables_SendsEachChunkIntactThroughRetries(t *testing.T) {
+	const count = 8 * chunksInFlight
+	var attempts, written [count + 1]atomic.Int64
+	r := newRestoration(t, count, func(part tablebackup.Part) string {
+		id := part.Snapshot.ID
+		if len(part.Entries) == 0 {
+			return ""
+		}
+		if attempts[id].Add(1) == 1 && id%16 == 0 {
+			return "overloaded"
+		}
+		err := tablebackup.Unpack(part.Entries, func(e tablebackup.Entry) {
+			if string(e.Key) == fmt.Sprint(id-1) {
+				written[id].Add(1)
+			}
+		})
+		if err != nil {
+			t.Errorf("chunk %d: %v", id, err)
+		}
+		return ""
+	})
+	if err := r.writeTables(t.Context()); err != nil {
+		t.Fatal(err)
+	}
+	for id := 1; id <= count; id++ {
+		if got := written[id].Load(); got != 1 {
+			t.Errorf("the key of chunk %d was written %d times, want once", id, got)
+		}
+	}
+}
+
 func TestWriteTables_ReturnsTheErrorOfAnyChunk(t *testing.T) {
 	const count = 2 * chunksInFlight
 	for _, failing := range []uint64{1, count} {

@@ -27,10 +27,11 @@ type Contents struct {
 // machines have all their snapshots, and the store all its partitions.
 func Verify(ctx context.Context, file io.Reader, progress Progress) (*Contents, error) {
 	c := &Contents{Tables: tablebackup.NewSummary()}
+	var parser tablebackup.Parser
 	var err, chunkErr error
 	c.Header, c.Checksum, err = Read(file, func(chunk Chunk) error {
 		progress.report(Verifying, c.bytes, 0)
-		chunkErr = cmp.Or(chunkErr, c.add(chunk)) // A wrong checksum would explain that error better.
+		chunkErr = cmp.Or(chunkErr, c.add(chunk, &parser)) // A wrong checksum would explain that error better.
 		return ctx.Err()
 	})
 	if err == nil && c.Header.OnlyPartitions != nil {
@@ -43,7 +44,7 @@ func Verify(ctx context.Context, file io.Reader, progress Progress) (*Contents, 
 	return c, err
 }
 
-func (c *Contents) add(chunk Chunk) error {
+func (c *Contents) add(chunk Chunk, parser *tablebackup.Parser) error {
 	c.bytes += int64(len(chunk.Data))
 	if chunk.Store == storebackup.Name {
 		piece, err := parsePiece(chunk)
@@ -55,7 +56,7 @@ func (c *Contents) add(chunk Chunk) error {
 	if chunk.Store != topology.TableStore {
 		return fmt.Errorf("it has data of the unknown store %q", chunk.Store)
 	}
-	tables, err := tablebackup.Parse(chunk.Data)
+	tables, err := parser.Parse(chunk.Data)
 	if err != nil {
 		return err
 	}

@@ -10,6 +10,7 @@ import (
 	"encoding/json/jsontext"
 	jsonv2 "encoding/json/v2"
 	"fmt"
+	"slices"
 
 	"github.com/skshohagmiah/clusterkit/internal/version"
 )
@@ -27,8 +28,14 @@ func CutData(text []byte) (envelope, data []byte, ok bool) {
 
 // Parse decodes a chunk, which then shares no memory with data. The error is version.ErrIncompatible if it has another
 // version.
-func Parse(data []byte) (*Chunk, error) {
-	if chunk := parseOutline(data); chunk != nil && chunk.decodeEntries() {
+func Parse(data []byte) (*Chunk, error) { return new(Parser).Parse(data) }
+
+// Parser decodes one chunk after another, and reuses the memory of their entries. The zero value is ready to use.
+type Parser struct{ entries []byte }
+
+// Parse is like the function Parse, but each Part.Entries is valid only until the next call.
+func (p *Parser) Parse(data []byte) (*Chunk, error) {
+	if chunk := parseOutline(data); chunk != nil && p.decodeEntries(chunk, len(data)) {
 		return chunk, nil
 	}
 	return parseWhole(data)
@@ -88,15 +95,20 @@ func parseOutline(data []byte) *Chunk {
 	return chunk
 }
 
-// decodeEntries completes a result of parseOutline, and reports whether its entries are plain base64.
-func (c *Chunk) decodeEntries() bool {
+// decodeEntries completes the result of parseOutline for size bytes, and reports whether its entries are plain base64.
+func (p *Parser) decodeEntries(c *Chunk, size int) bool {
+	p.entries = slices.Grow(p.entries[:0], base64.StdEncoding.DecodedLen(size))
+	unused := p.entries
 	for i := range c.Parts {
 		text := c.Parts[i].Entries
-		entries, err := base64.StdEncoding.AppendDecode(text[:0:0], text)
+		if text == nil {
+			continue
+		}
+		entries, err := base64.StdEncoding.AppendDecode(unused, text)
 		if err != nil || base64.StdEncoding.EncodedLen(len(entries)) != len(text) { // The decoder skips line breaks.
 			return false
 		}
-		c.Parts[i].Entries = entries
+		c.Parts[i].Entries, unused = slices.Clip(entries), entries[len(entries):]
 	}
 	return true
 }

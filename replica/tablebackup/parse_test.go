@@ -24,6 +24,7 @@ func mustMarshal(t rapid.TB, chunk *Chunk) []byte {
 }
 
 func TestParse_AgreesWithAPlainDecoder(t *testing.T) {
+	var reused Parser
 	rapid.Check(t, func(t *rapid.T) {
 		name := rapid.SampledFrom([]string{"value", "entries", `"entries`, `"entries":"AA==`}).Draw(t, "name")
 		format := topology.TableFormat{Kinds: map[string]string{name: name}}
@@ -37,7 +38,7 @@ func TestParse_AgreesWithAPlainDecoder(t *testing.T) {
 		data = slices.Insert(data, at, []byte(inserted)...)
 
 		want, wantErr := parseWhole(data)
-		got, err := Parse(data)
+		got, err := reused.Parse(data)
 		clear(data)
 		if fmt.Sprint(err) != fmt.Sprint(wantErr) || !reflect.DeepEqual(got, want) {
 			t.Fatalf("got %+v, %v; want %+v, %v", got, err, want, wantErr)

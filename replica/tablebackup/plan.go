@@ -160,7 +160,7 @@ func (p *Plan) AppendWrite(b, exported []byte) (_ []byte, isOrdered bool, _ erro
 	members, isObject := bytes.CutSuffix(exported, []byte("}"))
 	if outline := parseOutline(exported); isObject && outline != nil && p.takesWhole(outline) {
 		step, err := json.Marshal(p.writeStep())
-		return slices.Concat(b, members, []byte(`,"restore":`), step, []byte("}")), false, err
+		return fmt.Appendf(append(b, members...), `,"restore":%s}`, step), false, err
 	}
 	chunk, err := Parse(exported)
 	if err != nil {
