@@ -173,7 +173,7 @@ var tables = map[string]table{
 		},
 	},
 	"ycsb": {
-		all: line{title: "operations/s", step: "ycsb", metric: ", 64 callers: throughput"},
+		all: line{title: "workload", step: "ycsb", system: "table", metric: ", 64 callers: throughput"},
 		rows: []line{
 			{title: "A: 50 % updates", metric: "ycsb-a"},
 			{title: "B: 5 % updates", metric: "ycsb-b"},
@@ -183,9 +183,9 @@ var tables = map[string]table{
 			{title: "F: 50 % read-modify-write", metric: "ycsb-f"},
 		},
 		columns: []line{
-			{title: "ClusterKit", system: "table"},
-			{title: "etcd", system: "etcd-batched"},
-			{title: "Redis", system: "redis"},
+			{title: "operations/s", show: rangeOfMedians},
+			{title: "× etcd", show: advantageOver("etcd-batched")},
+			{title: "× Redis", show: advantageOver("redis")},
 		},
 	},
 	"balance": {

@@ -28,6 +28,7 @@ var features = []feature{
 		declare: declareImports, check: verifyTables,
 	},
 	{name: "reverts", dataDirs: []string{tablesDir}, hasTables: true, declare: declareReverts, check: verifyTables},
+	{name: "many-keys", dataDirs: []string{tablesDir}, hasTables: true, declare: declareManyKeys, check: verifyTables},
 	{
 		name: "memory-machines", dataDirs: []string{tablesDir, machinesDir}, hasMachines: true, hasArchiver: true,
 		declare: declareMemoryMachines, check: compareMachines,
@@ -194,6 +195,8 @@ type tablesApp struct {
 	rooms *rooms
 	// command replaces the write of a call in the features "imports" and "reverts". It is nil in the others.
 	command func(ctx context.Context, key string) error
+	// usesManyKeys is true in the feature "many-keys".
+	usesManyKeys bool
 }
 
 // tableRetainBytes is the lowest limit that the log of the tables may have.
@@ -227,6 +230,9 @@ func (a *tablesApp) call(ctx context.Context, key string) error {
 	if a.command != nil {
 		return withoutOutcome(a.command(ctx, key))
 	}
+	if a.usesManyKeys {
+		return a.writeAmongMany(ctx, key)
+	}
 	if a.rooms != nil {
 		if err := a.rooms.fill(ctx, key); err != nil {
 			return err
@@ -236,6 +242,9 @@ func (a *tablesApp) call(ctx context.Context, key string) error {
 }
 
 func (a *tablesApp) has(ctx context.Context, key string) (bool, error) {
+	if a.usesManyKeys {
+		return a.readAmongMany(ctx, key)
+	}
 	value, err := a.entries.Get(ctx, key)
 	if errors.Is(checked(a.t, err), replica.ErrNotFound) {
 		return false, nil
