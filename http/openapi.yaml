@@ -608,8 +608,11 @@ paths:
         written as by a PUT of its own. The outcome of a key is written, refused (it is unchanged) or unknown. The status
         is 504 if any is unknown, and otherwise 409 if some keys are written and some refused. No key is written if the
         role may not write one of them, if a name is empty or repeated, or if the request has an Idempotency-Key.
-        An object with members that is also a valid value of the table, as in a table of maps, needs many=true. A forgotten
-        key thus gets status 400.
+
+
+        The fields of a value whose key was forgotten must not overwrite other keys. Unless the table holds strings or
+        bytes, a body without many=true therefore gets status 400 and has no effect if it has an invalid member, or if
+        it has members and is itself a valid value. A table of maps thus usually needs many=true.
       parameters:
         - {name: ttl, in: query, schema: {type: string}, description: "A duration such as 90s, or 0 for no expiry"}
       requestBody: {required: true, content: {application/json: {}}}

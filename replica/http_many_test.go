@@ -131,6 +131,11 @@ func checkForgottenKey(t *testing.T, shop webShop) {
 	shop.expect(t, 400, "add key=NAME", "PUT /tables/carts/keys", `{"items":["tea"]}`)
 	shop.expect(t, 200, "kept", "GET "+keys+"?key=name", "")
 
+	// A mistake keeps this body from being a value, but its first member is one.
+	shop.expect(t, 400, "add key=NAME", "PUT /tables/carts/keys", `{"previous":{},"itmes":["tea"]}`)
+	shop.expect(t, 404, "not_found", "GET /carts/previous", "")
+	shop.expectMany(t, 200, "previous:written", "PUT /tables/carts/keys", `{"previous":{}}`)
+
 	shop.expectMany(t, 200, "", "PUT "+keys, `{}`)
 	shop.expectMany(t, 200, "name:written", "PUT "+keys+"?many=true", document)
 	shop.expect(t, 200, "Ada", "GET "+keys+"?key=name", "")
@@ -150,8 +155,8 @@ func checkManyValues(t *testing.T, shop webShop) {
 
 	body := `{"{v}secret":{},"{v}typo":{"itmes":[]},"{v}newer":{"items":["tea"]},"{v}new":{}}`
 	shop.expectMany(t, 409, "{v}secret:refused:no_json {v}typo:refused:invalid_value {v}newer:written {v}new:written",
-		"PUT /tables/carts/keys", body)
-	shop.expect(t, 409, `],"error":{"code":"partly_written"`, "PUT /tables/carts/keys", body)
+		"PUT /tables/carts/keys?many=true", body)
+	shop.expect(t, 409, `],"error":{"code":"partly_written"`, "PUT /tables/carts/keys?many=true", body)
 	shop.expect(t, 409, `],"code":"partly_written"`, "PUT /carts/?many=true", body)
 	shop.expect(t, 200, `"incomplete":true`, "GET /tables/carts/keys?many=true&key={v}newer", "")
 	shop.expectMany(t, 200, `{v}newer={"items":["tea"]} {v}typo:missing`,
@@ -160,7 +165,7 @@ func checkManyValues(t *testing.T, shop webShop) {
 		t.Errorf("got %+v and %v, want the secret", cart, err)
 	}
 	shop.expectMany(t, 400, "v:refused:invalid_value", "PUT /tables/orders/keys", `{"v":null}`)
-	shop.expectMany(t, 400, "v:refused:invalid_value", "PUT /tables/carts/keys", `{"v":{"weight":1,"weight":2}}`)
+	shop.expectMany(t, 400, "v:refused:invalid_value", "PUT /carts/?many=true", `{"v":{"weight":1,"weight":2}}`)
 
 	must(t, shop.orders.Set(t.Context(), "binary", "\xff"))
 	shop.expect(t, 500, "no_json", "PUT /orders/binary", `"text"`)

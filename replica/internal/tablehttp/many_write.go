@@ -15,10 +15,6 @@ import (
 	"github.com/skshohagmiah/clusterkit/replica/internal/tableerr"
 )
 
-// errAmbiguousBody keeps a PUT whose key was forgotten from overwriting the keys that the fields of its value name.
-var errAmbiguousBody = fmt.Errorf("%w: the request has no key, and its body is a valid value of this table: "+
-	"add key=NAME to store it as one value, or many=true to write each member as a key", tableerr.ErrInvalid)
-
 // serveWriteMany has the effect of a PUT for each member of the object in the body.
 func (t *Table) serveWriteMany(
 	w http.ResponseWriter, r *http.Request, query url.Values, held *policy.Reservation,
@@ -44,8 +40,10 @@ func (t *Table) serveWriteMany(
 		return err
 	}
 	keys := body.keys
-	if len(keys) > 0 && !query.Has("many") && t.isValue(body.text) {
-		return errAmbiguousBody
+	if !query.Has("many") {
+		if err := t.checkMeantForMany(body); err != nil {
+			return err
+		}
 	}
 	if err := held.Grow(len(keys) * bytesPerKey); err != nil {
 		return err
@@ -69,13 +67,25 @@ func (t *Table) serveWriteMany(
 	return nil
 }
 
-// isValue reports whether a PUT of one key would accept a JSON object, apart from its size.
-func (t *Table) isValue(object []byte) bool {
-	if t.encodePlain != nil {
-		return false // No object is a string, and this saves parsing it again.
+// checkMeantForMany returns an error if the body of a PUT without many=true may be one value whose key was forgotten.
+// Its fields would otherwise overwrite the keys with their names. Such a body is either a valid value, or has a mistake
+// that also makes one of its members invalid.
+func (t *Table) checkMeantForMany(body manyBody) error {
+	if len(body.keys) == 0 || t.encodePlain != nil { // No object is a string.
+		return nil
 	}
-	_, err := t.encodeJSON("", false, nil, bytes.TrimPrefix(object, byteOrderMark))
-	return err == nil || errors.Is(err, codec.ErrTooLarge)
+	_, err := t.encodeJSON("", false, nil, bytes.TrimPrefix(body.text, byteOrderMark))
+	if err == nil || errors.Is(err, codec.ErrTooLarge) {
+		return fmt.Errorf("%w: the request has no key, and its body is a valid value of this table: "+
+			"add key=NAME to store it as one value, or many=true to write each member as a key", tableerr.ErrInvalid)
+	}
+	for i, key := range body.keys {
+		if _, err := t.encodeJSON(key, false, nil, body.values[i]); errors.Is(err, codec.ErrInvalidJSON) {
+			return fmt.Errorf("%w; no key is written: correct that member, add key=NAME if the body is one value, "+
+				"or add many=true to write the valid members", err)
+		}
+	}
+	return nil
 }
 
 // writeMany stores the documents of distinct keys. It returns the errors of the keys that have failed.
