@@ -10,6 +10,7 @@ import (
 	"path/filepath"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/skshohagmiah/clusterkit"
@@ -29,6 +30,10 @@ type archiver struct {
 	tap    *roundTap
 	// stop ends the command, and returns its error.
 	stop func() error
+	// endedExports counts those that the command has reported as complete.
+	endedExports atomic.Int64
+	// abandonedExports counts the files of those that readdress has interrupted after their last byte.
+	abandonedExports int
 }
 
 // startArchiver returns once the archiver has its full backup. It returns nil if the feature has no archiver.
@@ -49,7 +54,13 @@ func (a *archiver) start() {
 	w := a.world
 	client := w.adminClient()
 	client.Dial = a.tap.dial
-	logger := slog.New(slog.NewTextHandler(w.t.Output(), &slog.HandlerOptions{ReplaceAttr: w.withTimeOfHistory}))
+	observe := func(groups []string, attr slog.Attr) slog.Attr {
+		if attr.Key == slog.MessageKey && attr.Value.String() == "an export has ended" {
+			a.endedExports.Add(1)
+		}
+		return w.withTimeOfHistory(groups, attr)
+	}
+	logger := slog.New(slog.NewTextHandler(w.t.Output(), &slog.HandlerOptions{ReplaceAttr: observe}))
 	ctx, cancel := context.WithCancel(w.t.Context())
 	result := make(chan error, 1)
 	go func() {
@@ -69,8 +80,17 @@ func (a *archiver) start() {
 func (a *archiver) readdress() {
 	if a != nil {
 		a.world.must("backup --follow", a.stop())
+		// An export ends only with the round after its file. The next process has to repeat one that has not ended.
+		a.abandonedExports = a.exportFiles() - int(a.endedExports.Load())
+		a.world.expect(a.abandonedExports == 0 || a.abandonedExports == 1, "at most one export was in progress")
 		a.start()
 	}
+}
+
+func (a *archiver) exportFiles() int {
+	exports, err := filepath.Glob(filepath.Join(a.dir, "*.gz"))
+	panicOn(err)
+	return len(exports)
 }
 
 // withTimeOfHistory gives a line of a log the time that world.logf would.
@@ -175,9 +195,7 @@ func (a *archiver) expectNoNeedlessGap() {
 	if len(seen.needlessGaps) > 0 {
 		w.fatalf("the archiver has a needless gap: %s", seen.needlessGaps[0])
 	}
-	exports, err := filepath.Glob(filepath.Join(a.dir, "*.gz"))
-	panicOn(err)
-	hasStartedAgain := seen.interruptions > 0 || len(exports) > 1+seen.roundsWithGaps
+	hasStartedAgain := seen.interruptions > 0 || a.exportFiles()-a.abandonedExports > 1+seen.roundsWithGaps
 	w.expect(!hasStartedAgain || w.isHistoryBroken,
 		"the archiver starts again only after a loss, a split, a drop or a restore")
 }
