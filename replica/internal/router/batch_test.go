@@ -42,7 +42,8 @@ func TestBatch_SendsFewerRequestsForAClientWithALowLimit(t *testing.T) {
 			}
 			limits := access.Limits{Bytes: limit}
 			role := access.Role{Name: "reader", Grants: []access.Grant{{Table: "t"}}}
-			reader, err := access.NewPolicy([]access.Role{role}, limits, limits).Client(access.Identity{Role: role.Name})
+			policy := access.NewPolicy([]access.Role{role}, limits, limits)
+			reader, err := policy.Client(access.Identity{Role: role.Name})
 			if err != nil {
 				t.Fatal(err)
 			}
