@@ -31,7 +31,7 @@ var Checks = []Check{
 	{"state machine", "machine-map", "statemachine", "dragonboat", "overwrite, 64 callers: throughput", 0.55},
 	{"YCSB A", "ycsb", "table", "etcd-batched", "ycsb-a, 64 callers: throughput", 0.8},
 	{"YCSB B", "ycsb", "table", "etcd-batched", "ycsb-b, 64 callers: throughput", 1.15},
-	{"YCSB E", "ycsb", "table", "etcd-batched", "ycsb-e, 64 callers: throughput", 1.2},
+	{"YCSB E", "ycsb", "table", "etcd-batched", "ycsb-e, 64 callers: throughput", 2.7},
 	{"YCSB F", "ycsb", "table", "etcd-batched", "ycsb-f, 64 callers: throughput", 0.9},
 }
 
