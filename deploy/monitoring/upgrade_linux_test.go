@@ -64,7 +64,11 @@ func TestUpgrade_Version11NeedsAStopOfAllNodes(t *testing.T) {
 	releases := cluster.Releases()
 	release := releases[slices.IndexFunc(releases, func(r cluster.Release) bool { return r.ClusterVersion == 11 })]
 	u := newUpgrader(t, release)
-	u.find(operationsPage, upgradeHeading, "commit ("+release.Name()+")")
+	u.find(operationsPage, upgradeHeading, "(The changelog has its steps)")
+	step := "- For a cluster of commit " + release.Name()
+	if !strings.Contains(readFile(t, "../../CHANGELOG.md"), step) {
+		t.Fatalf("the changelog lacks the step %q", step)
+	}
 	u.awaitOutput(u.script(u.old, "clusterkit status"), healthy)
 	visit := u.codeBlock(page, "3. Check the cluster")
 	u.run(u.script(u.old, visit))
