@@ -60,10 +60,11 @@ func TestStalledLog_DelaysTheEndOfANodeByAtMostASecond(t *testing.T) {
 	}
 	tests := map[string]struct {
 		adjust    func(*clusterkit.Options)
+		isRunning bool // Only the end is timed, because the polls of a start can differ by 20 ms.
 		live      func(*clusterkit.ClusterKit) error
 		wantError bool
 	}{
-		"Stop": {live: func(ck *clusterkit.ClusterKit) error { return errors.Join(ck.Start(), ck.Stop()) }},
+		"Stop": {isRunning: true, live: (*clusterkit.ClusterKit).Stop},
 		"Run":  {live: run},
 		"Run of a node that is never ready": {
 			adjust: func(o *clusterkit.Options) { o.Bootstrap, o.JoinAddr = false, "10.0.0.2:8080" }, live: run,
@@ -95,6 +96,11 @@ func TestStalledLog_DelaysTheEndOfANodeByAtMostASecond(t *testing.T) {
 					ck, err := clusterkit.NewClusterKit(options)
 					if err != nil {
 						t.Fatal(err)
+					}
+					if tc.isRunning {
+						if err := errors.Join(ck.Start(), ck.WaitReady(t.Context())); err != nil {
+							t.Fatal(err)
+						}
 					}
 					took := timeOf(func() { err = tc.live(ck) })
 					if (err != nil) != tc.wantError {
