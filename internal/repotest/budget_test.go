@@ -19,7 +19,7 @@ const coreProgramPath = "bench/footprint/owners/main.go"
 // A commit that changes either must say why the code cannot live in an optional package, such as replica.
 const (
 	// coreLineBudget limits our lines of code in the core. Comments and blank lines are free; see countCodeLines.
-	coreLineBudget = 47_846
+	coreLineBudget = 47_847
 	// coreListPath names the file that lists the other modules and our packages in the core, one on each line.
 	coreListPath = "internal/repotest/testdata/core.txt"
 )

@@ -38,3 +38,28 @@ func TestPendingReplicaWork_FirstNodeWaitsUntilItCanWrite(t *testing.T) {
 		}
 	}
 }
+
+// The first node registers in one entry, and gets the partitions in the next. If it were ready between the two, it
+// would never wait for its first writes.
+func TestPendingReplicaWork_FirstNodeWaitsForItsPartitions(t *testing.T) {
+	t.Parallel()
+	for name, test := range map[string]struct {
+		self      topology.Node
+		partition topology.Partition
+		waits     bool
+	}{
+		"a new partition":  {waits: true},
+		"a lost partition": {partition: topology.Partition{Epoch: 3}},
+		"ForwardOnly":      {self: topology.Node{ForwardOnly: true}},
+		"a full disk":      {self: topology.Node{Impairment: topology.ImpairmentDiskFull}},
+	} {
+		test.self.ID, test.self.State = "a", topology.NodeActive
+		topo := &topology.Topology{
+			Config: topology.Config{ReplicationFactor: 3}, Nodes: []*topology.Node{&test.self},
+			Partitions: []*topology.Partition{&test.partition},
+		}
+		if got := PendingReplicaWork(topo, "a", !test.self.ForwardOnly); (got != "") != test.waits {
+			t.Errorf("%s: the node waits for %q, want a wait: %v", name, got, test.waits)
+		}
+	}
+}

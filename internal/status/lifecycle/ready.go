@@ -273,6 +273,8 @@ func PendingReplicaWork(t *topology.Topology, nodeID string, isNewOwner bool) st
 		switch {
 		case p.Primary == "" && (isInSync || isNewOwner) && t.CanElect(p):
 			return p.ID + " is about to be served by its newest copy"
+		case p.Primary == "" && p.Epoch == 0 && self != nil && self.CanTakeReplicas():
+			return p.ID + " is about to get its first replicas"
 		case p.Primary == "": // The partition waits for other nodes, which must not block this one.
 		case local != nil && local.HasBadData(): // The node's other replicas keep serving during the repair.
 		case local != nil && local.NeedsCopy() && lacksHook:
@@ -418,9 +420,8 @@ const readyPollInterval = 20 * time.Millisecond
 
 // WaitReady blocks until every check of Ready passes, the node stops, or ctx is done.
 func (r *Readiness) WaitReady(ctx context.Context) error {
-	poll := time.NewTicker(readyPollInterval)
-	defer poll.Stop()
 	for {
+		started := time.Now()
 		if current := r.Tracker.State(); current.WasStopCalled() || current.IsTerminated() {
 			if err := r.Tracker.Err(); err != nil {
 				return err
@@ -435,7 +436,7 @@ func (r *Readiness) WaitReady(ctx context.Context) error {
 			return fmt.Errorf("clusterkit: node is not ready: %s: %w", failures, err)
 		}
 		select {
-		case <-poll.C:
+		case <-time.After(readyPollInterval + 10*time.Since(started)): // The checks visit every partition.
 		case <-ctx.Done():
 		case <-r.Lifetime.Done():
 		}
